@@ -290,6 +290,7 @@ tests:
       - { series: 'flockmq_queue_expiring_messages{instance="a", tenant="t", queue="q"}', values: 5x120 }
       - { series: 'flockmq_queue_abandoned_messages{instance="a", tenant="t", queue="g"}', values: 5x120 }
       - { series: 'flockmq_queue_dead_letters{instance="a", tenant="t", kind="group", queue="g"}', values: 1x120 }
+      - { series: 'flockmq_queue_dead_letters{instance="a", tenant="t", kind="dead-letters", queue="$rule/r"}', values: 1x120 }
       - { series: 'flockmq_mqtt_connections_refused_total{instance="a", reason="bad-credentials"}', values: 0+600x120 }
       - { series: 'flockmq_mqtt_connections_opened_total{instance="a"}', values: 0+60x120 }
       - { series: 'flockmq_plugin_circuit_open{instance="a", plugin="http"}', values: 1x120 }
@@ -346,6 +347,7 @@ tests:
           - { labels: '{alertname="FlockmqBacklogExpiring"}', value: 1 }
           - { labels: '{alertname="FlockmqGroupEnded"}', value: 1 }
           - { labels: '{alertname="FlockmqGroupDeadLetters"}', value: 1 }
+          - { labels: '{alertname="FlockmqDeadLetters"}', value: 1 }
           - { labels: '{alertname="FlockmqLoginsRefused"}', value: 1 }
           - { labels: '{alertname="FlockmqPluginFails"}', value: 1 }
           - { labels: '{alertname="FlockmqCertificateEnds"}', value: 1 }

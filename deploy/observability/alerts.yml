@@ -256,11 +256,17 @@ groups:
           summary: Group {{ $labels.queue }} of tenant {{ $labels.tenant }} ended and lost {{ $value }} queued messages
           do: Its last member unsubscribed, expired or connected with Clean Start. Declare it with `flockmq groups create`.
       - alert: FlockmqGroupDeadLetters
-        expr: max by (tenant, queue) (flockmq_queue_dead_letters) > 0
+        expr: max by (tenant, queue) (flockmq_queue_dead_letters{kind="group"}) > 0
         labels: { severity: warning }
         annotations:
           summary: 'Dead letters in group {{ $labels.queue }} of tenant {{ $labels.tenant }}: {{ $value }}'
           do: Run `flockmq groups dead-letters list`. Fix the worker and retry them, or delete them.
+      - alert: FlockmqDeadLetters
+        expr: max by (tenant, queue) (flockmq_queue_dead_letters{kind!="group"}) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'Dead letters of {{ $labels.queue }} of tenant {{ $labels.tenant }}: {{ $value }}'
+          do: List them with the `dead-letters` command of `flockmq connectors`, `rules` or `delayed`. Fix the cause and retry them, or delete them.
       - alert: FlockmqLoginsRefused
         expr: >-
           sum by (instance) (rate(flockmq_mqtt_connections_refused_total[5m]))

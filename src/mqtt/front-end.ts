@@ -6,6 +6,7 @@ import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import { wallClock } from '../base/time/clock.ts'
 import { nextMultiple } from '../base/time/next-multiple.ts'
 import type { HealthReason } from '../cluster/health.ts'
+import { EndedSessionLog } from '../events/index.ts'
 import type { TenantId } from '../model/ids.ts'
 import type { TenantSettings } from '../plugin/index.ts'
 import { PresenceClients } from '../tenant/index.ts'
@@ -390,6 +391,7 @@ export class MqttServer implements MetricSource {
       stopping: () => this.#stopping,
       leavesWills: () => this.#leavesWills,
       flapping,
+      endedSessions: new EndedSessionLog(parts.clock, parts.log),
       exclusions: new Exclusions(parts.bans ?? null, parts.metadata, parts.barriers, parts.addresses),
       presenceClients: new PresenceClients(parts.clock),
     }

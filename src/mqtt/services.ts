@@ -4,7 +4,7 @@ import type { Scheduler } from '../base/scheduling/scheduler.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { HybridClock } from '../base/time/hlc.ts'
 import type { Dist } from '../dist/index.ts'
-import type { EventBus } from '../events/index.ts'
+import type { EndedSessionLog, EventBus } from '../events/index.ts'
 import type { Inbox } from '../inbox/index.ts'
 import type { TenantId } from '../model/ids.ts'
 import type { BalancerPlugin, UserPropertiesPlugin } from '../plugin/index.ts'
@@ -57,6 +57,7 @@ export interface MqttServices {
   presenceClients: PresenceClients
   settings: SettingsSource
   events: EventBus
+  endedSessions: EndedSessionLog
   counters: Counters
   traffic: TenantTraffic
   clock: Clock

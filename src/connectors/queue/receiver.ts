@@ -60,7 +60,7 @@ export class ConnectorReceiver implements Receiver {
       const { inbox } = queue
       if (isOwnQueue(inbox, completion)) continue
       completion.matched++
-      if (!holdsBack(queue, publication.qos, completion) && this.#parts.inbox.fullQueues.has({ tenant, inbox })) {
+      if (mayMiss(queue, publication.qos, completion) && this.#parts.inbox.fullQueues.has({ tenant, inbox })) {
         completion.isPartial = true
         this.#dropped(tenant, inbox, publication)
       } else this.#insert(tenant, publication.message(), queue, completion)
@@ -80,16 +80,17 @@ export class ConnectorReceiver implements Receiver {
     use.charge(use.rates.persistentFanoutBytesPerSecond, message.payload.length)
     const settle = completion.expect()
     const stored = completion.storing(tenant, 1, messageBytes(message))
-    const isAdmitted = holdsBack(queue, message.qos, completion)
+    const isKept = !mayMiss(queue, message.qos, completion)
+    const allowance = isKept && !completion.hasPublisher ? 'reserve' : undefined
     this.#parts.inbox.insert(
       tenant,
-      { message, targets: [target], dedup: completion.dedup, isAdmitted },
+      { message, targets: [target], dedup: completion.dedup, isAdmitted: isKept, allowance },
       (error, results) => {
         const result = results?.[0]
         if (result === 'full') this.#parts.inbox.fullQueues.add({ tenant, inbox })
         else if (result === 'absent') removeStaleRoutes(this.#parts, tenant, target, { inboxes: [queue], groups: [] })
         completion.isPartial ||= result === 'full'
-        const isRefused = result === 'full' && isAdmitted
+        const isRefused = result === 'full' && isKept
         const publisherWaits = settle(isRefused ? queueFull(inbox) : error)
         if (error !== null) reportUndelivered(this.#parts.events, tenant, message, error, publisherWaits)
         else if (result === 'dropped' || (result === 'full' && !isRefused)) this.#dropped(tenant, inbox, message)
@@ -108,9 +109,14 @@ function isOwnQueue(inbox: InboxId, { context: { ownQueues } }: PublishCompletio
 }
 
 /**
- * Whether this publish must be refused when the connector's queue is full. If not, only that connector misses the
- * message.
+ * Whether a connector whose queue is full misses this message. One that the broker has accepted earlier, such as a will
+ * or a due delayed message, is stored in the queue's reserve instead, and beyond that the broker retries it.
  */
+function mayMiss(queue: MatchedInbox, qos: number, completion: PublishCompletion): boolean {
+  return queue.qos === 0 || qos === 0 || !completion.waits
+}
+
+/** Whether this publish must be refused when the connector's queue is full. */
 function holdsBack(queue: MatchedInbox, qos: number, completion: PublishCompletion): boolean {
-  return queue.qos > 0 && qos > 0 && completion.isRefusable
+  return completion.hasPublisher && !mayMiss(queue, qos, completion)
 }

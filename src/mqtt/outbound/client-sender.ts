@@ -39,7 +39,8 @@ import { WindowedDeliveries } from './windowed-deliveries.ts'
  */
 const REDELIVERY_RETRY_MS = 1_000
 
-export type SenderServices = RetainedServices & Services<'counters' | 'limits' | 'nowMs' | 'stopping' | 'table'>
+export type SenderServices = RetainedServices &
+  Services<'counters' | 'endedSessions' | 'limits' | 'nowMs' | 'stopping' | 'table'>
 
 type SenderLink = Pick<Connection, 'writeAck' | 'paused'>
 
@@ -354,9 +355,19 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   /** Called when the connection has closed. Hands unacknowledged shared-subscription messages to other group members. */
   closed(): void {
     this.load?.close()
-    if (this.#hasOverflowed) this.outbound.reportQueuedAsDropped()
+    this.#reportBacklog()
     const unfinished = this.outbound.unfinished()
     if (unfinished.length > 0) this.#services.defer(() => this.redeliverShared(unfinished))
+  }
+
+  /** Counts and logs the messages that end with a clean session. */
+  #reportBacklog(): void {
+    if (this.#hasOverflowed) this.outbound.reportQueuedAsDropped()
+    const count = this.outbound.cleanBacklog
+    if (count === 0) return
+    const { tenant } = this.#client
+    this.#services.endedSessions.record({ tenant, clientId: this.clientId, reason: 'disconnected', count })
+    if (!this.#hasOverflowed) this.#services.events.drop('session-ended', tenant, this.clientId, '', 1, count)
   }
 
   /** Redelivers a clean session's unacknowledged shared-subscription messages to other members of the group. */

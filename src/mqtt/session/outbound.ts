@@ -267,6 +267,14 @@ export class Outbound {
     return this.#queue.length + this.#held.length
   }
 
+  /** The number of a clean session's waiting messages that no group takes back. It scans them. */
+  get cleanBacklog(): number {
+    if (this.#options.persistent || this.#queue.length === 0) return 0
+    let count = 0
+    for (const { group } of this.#queue) if (group === null) count++
+    return count
+  }
+
   /** Reports the waiting messages that no group takes back as dropped. Call it before the last {@link unfinished}. */
   reportQueuedAsDropped(): void {
     for (let left = this.#queue.length; left > 0; left--) {

@@ -188,9 +188,15 @@ export const ALERT_RULES: Record<string, AlertRule> = {
   },
   FlockmqGroupDeadLetters: {
     part: 'queues',
-    when: gauge('queue_dead_letters'),
+    when: gauge('queue_dead_letters', ({ labels, value }) => labels.kind === 'group' && value > 0),
     message:
       'Group {queue} of tenant {tenant} has {value} dead letters: retry or delete them with `flockmq groups dead-letters`',
+  },
+  FlockmqDeadLetters: {
+    part: 'queues',
+    when: gauge('queue_dead_letters', ({ labels, value }) => labels.kind !== 'group' && value > 0),
+    message:
+      '{queue} of tenant {tenant} has {value} dead letters: `flockmq queues --tenant {tenant}` names the command that lists them',
   },
   FlockmqLoginsRefused: {
     part: 'logins',

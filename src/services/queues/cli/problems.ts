@@ -2,6 +2,7 @@
 import type { Result } from '../../../api-client/client.ts'
 import { counted } from '../../../base/text/phrases.ts'
 import { formatAge, formatBytes, formatLine } from '../../../cli/table.ts'
+import { parseDeadLetterQueueName } from '../../../model/dead-letter-inbox.ts'
 import { markStray } from '../../../model/stray-characters.ts'
 
 export type Problems = Result<'GET /queue-problems'>
@@ -40,7 +41,7 @@ export function describeProblems(queue: Queue, tenant: string): string {
     queue.expiring && describeExpiry(queue),
     stuck && `stuck, ${cause} (${messages} queued, oldest ${formatAge(oldestAgeSeconds! * 1_000)})`,
     stuck && consumers > 0 && describeTimeout(queue, tenant),
-    deadLetters > 0 && formatDeadLetterCount(deadLetters),
+    deadLetters > 0 && `${formatDeadLetterCount(deadLetters)}: see ${deadLettersCommand(queue, tenant)}`,
     pausedUntil && describePause(queue, tenant),
     queue.usesQos0 && describeQos0(queue, tenant),
   ]
@@ -85,7 +86,18 @@ function describeQos0(queue: Queue, tenant: string): string {
 }
 
 function updateCommand({ name }: Queue, tenant: string, flag: string): string {
-  return `\`flockmq groups update ${name.split('/')[1]} ${flag}${tenant === 'default' ? '' : ` --tenant ${tenant}`}\``
+  return quoteCommand(`groups update ${name.split('/')[1]} ${flag}`, tenant)
+}
+
+function deadLettersCommand({ kind, name }: Queue, tenant: string): string {
+  const owner = kind === 'dead-letters' ? parseDeadLetterQueueName(name) : null
+  if (owner === null) return quoteCommand(`groups dead-letters list ${name.split('/')[1]}`, tenant)
+  if (owner.kind === 'delayed') return quoteCommand('delayed dead-letters list', tenant)
+  return quoteCommand(`${owner.kind}s dead-letters list ${owner.name}`, tenant)
+}
+
+function quoteCommand(words: string, tenant: string): string {
+  return `\`flockmq ${words}${tenant === 'default' ? '' : ` --tenant ${tenant}`}\``
 }
 
 export function formatDeadLetterCount(count: number): string {

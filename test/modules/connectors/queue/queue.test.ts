@@ -197,11 +197,22 @@ describe('a full backlog', () => {
     dying.send({ cmd: 'disconnect', reasonCode: 4 })
     await it.world.run(500)
     expect(other.got).toEqual(['zero', 'will'])
-    expect(drops).toContain('queue-full')
+    expect(drops).toEqual(['queue-full'])
 
-    expect(textsOf(await drain(connector))).toEqual(numbers(0, 3))
+    expect(textsOf(await drain(connector))).toEqual([...numbers(0, 3), 'will'])
     await it.world.run(500)
     expect(await publishAll(client, 'full/t', ['again'])).toEqual([0])
+  })
+
+  test('keeps a delayed message that was acknowledged before it filled up', async () => {
+    const connector = await created('due', { messagesMax: 1 })
+    const drops = it.machines.map((machine) => watchDrops(machine, 'due'))
+    const client = await connected(it, b, { id: 'due' })
+    expect(await publishAll(client, '$delayed/2/due/t', ['delayed'])).toEqual([0])
+    expect(await publishAll(client, 'due/t', ['first'])).toEqual([0])
+    expect(await publishAll(client, 'due/t', ['refused'])).toEqual([QUOTA_EXCEEDED])
+    await it.world.run(4_000)
+    expect([textsOf(await drain(connector)), drops.flat()]).toEqual([['first', 'delayed'], []])
   })
 
   test('a refused QoS 2 message is queued when it is sent again', async () => {

@@ -1,4 +1,5 @@
 import { describe, expect, test, vi } from 'vitest'
+import { silentLogger } from '../../../../src/base/logging.ts'
 import { encodePacket } from '../../../../src/mqtt/codec/index.ts'
 import { Harness } from './harness.ts'
 
@@ -88,6 +89,21 @@ describe('a client that stops reading', () => {
     expect(lost).toBeGreaterThan(50)
     expect(numbers(slow.payloads())).toEqual(upTo(sent - lost))
     expect(harness.eventsOf('client.disconnected')).toMatchObject([{ reasonCode: 0x97 }])
+  })
+
+  test('has its backlog counted and logged when its clean session ends', async () => {
+    const warn = vi.fn()
+    const harness = await new Harness({ log: { ...silentLogger, warn } }).start()
+    const slow = await harness.subscriber('t', 1, { properties: { receiveMaximum: 2 } })
+    const publisher = await harness.connect()
+    for (const i of upTo(7)) publisher.publish('t', numbered(i, 1), { qos: 1 })
+    await harness.settle()
+    await harness.connect({ clientId: slow.id })
+    expect(harness.eventsOf('message.dropped')).toMatchObject([{ detail: { reason: 'session-ended', count: 5 } }])
+    expect(warn).toHaveBeenCalledWith(
+      expect.objectContaining({ clientId: slow.id, count: 5 }),
+      expect.stringContaining('Session ended with a backlog'),
+    )
   })
 
   test('is served again when it resumes, even without a drain event', async () => {

@@ -73,7 +73,9 @@ test('a group is declared, and its dead letters are reported, listed and retried
     /window 32, attempts 1, ack timeout 120s.*\nworkers subscribe to \$share\/g\/jobs\/# with QoS 1\n$/,
   )
   await failJobs('acme')
-  expect(await cli('status')).toMatch(/^ready.*\n {2}queue +\$share\/g\/jobs\/# of tenant acme: 3 dead letters\n/s)
+  expect(await cli('status')).toMatch(
+    /^ready.*\n {2}queue +\$share\/g\/jobs\/# of tenant acme: 3 dead letters: see `flockmq groups dead-letters list g --tenant acme`\n/s,
+  )
   const metrics = await fetch(`${broker.api}/metrics`, { headers: { authorization: `Bearer ${ROOT}` } })
   expect(await metrics.text()).toContain(
     'flockmq_queue_dead_letters{tenant="acme",kind="group",queue="$share/g/jobs/#"} 3\n',
