@@ -35,6 +35,7 @@ tests:
       - { series: 'flockmq_range_lag_entries{instance="a", range="dist-1", store="b"}', values: 50x120 }
       - { series: 'flockmq_store_disk_bytes{instance="a"}', values: 100000000000x120 }
       - { series: 'flockmq_store_disk_free_bytes{instance="a"}', values: 90000000000-1000000x120 }
+      - { series: 'flockmq_store_space_short_in_seconds{instance="a"}', values: 4800000-60x120 }
       - { series: 'flockmq_store_sync_seconds_bucket{instance="a", le="0.01"}', values: 0+600x120 }
       - { series: 'flockmq_store_sync_seconds_bucket{instance="a", le="+Inf"}', values: 0+600x120 }
       - { series: 'flockmq_dist_publishes_refused_total{instance="a"}', values: 3x120 }
@@ -274,6 +275,8 @@ tests:
       - { series: 'flockmq_range_lag_entries{instance="a", range="dist-1", store="b"}', values: 50000x120 }
       - { series: 'flockmq_store_disk_bytes{instance="a"}', values: 100000000000x120 }
       - { series: 'flockmq_store_disk_free_bytes{instance="a"}', values: 10000000000-50000000x120 }
+      - { series: 'flockmq_store_space_short_in_seconds{instance="a"}', values: 400000-60x120 }
+      - { series: 'flockmq_store_space_ceiling_bytes{instance="a", tenant="acme"}', values: 0x120 }
       - { series: 'flockmq_store_sync_seconds_bucket{instance="a", le="0.5"}', values: 0x120 }
       - { series: 'flockmq_store_sync_seconds_bucket{instance="a", le="1"}', values: 0+600x120 }
       - { series: 'flockmq_store_sync_seconds_bucket{instance="a", le="+Inf"}', values: 0+600x120 }
@@ -333,6 +336,7 @@ tests:
           - { labels: '{alertname="FlockmqReplicaLags"}', value: 1 }
           - { labels: '{alertname="FlockmqDiskFull"}', value: 1 }
           - { labels: '{alertname="FlockmqDiskFills"}', value: 1 }
+          - { labels: '{alertname="FlockmqSpaceShort"}', value: 1 }
           - { labels: '{alertname="FlockmqDiskSlow"}', value: 1 }
           - { labels: '{alertname="FlockmqBackupMissing"}', value: 1 }
           - { labels: '{alertname="FlockmqPublishesRefused"}', value: 1 }

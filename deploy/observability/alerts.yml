@@ -146,12 +146,19 @@ groups:
           summary: '{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk left'
           do: The node will soon reject all writes except deletes and acknowledgements. Free disk space, or expire offline sessions.
       - alert: FlockmqDiskFills
-        expr: predict_linear(flockmq_store_disk_free_bytes[6h], 3 * 86400) < 0 and flockmq_store_disk_free_bytes < 0.5 * flockmq_store_disk_bytes
+        expr: flockmq_store_space_short_in_seconds < 7 * 86400
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: The disk of {{ $labels.instance }} is predicted to fill up within three days
-          do: Check flockmq_inbox_queued_bytes and flockmq_retain_bytes to see what is growing.
+          summary: Disk space on {{ $labels.instance }} will be short in {{ $value | humanizeDuration }}
+          do: The largest queues and streams will then refuse publishers. `flockmq status` names the largest queues. Drain or end them, or enlarge the disk.
+      - alert: FlockmqSpaceShort
+        expr: min by (tenant) (flockmq_store_space_ceiling_bytes) >= 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Disk space is short, so the largest queues and streams of tenant {{ $labels.tenant }} refuse publishers
+          do: '`flockmq status` names the largest one, and the command that ends it. Or enlarge the disk.'
       - alert: FlockmqDiskSlow
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(flockmq_store_sync_seconds_bucket[5m]))) > 0.25
         for: 10m

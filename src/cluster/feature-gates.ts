@@ -137,6 +137,8 @@ export const FEATURE_GATES = {
   'dead-letter-queues': '0.9.0',
   /** Adds 0 as a queue limit and the policy `auto` to settings, users and roles, and the command `lift-expiry`. */
   'unlimited-queues': '0.9.0',
+  /** Adds `ceilingBytes` to the command `insert` and to the query `backlog`. */
+  'space-ceiling': '0.9.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

@@ -4,6 +4,7 @@ import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { WatchReplicas } from '../kv/store/replica-observer.ts'
 import { QueueClient } from './backlog/client.ts'
 import { EndedGroups } from './backlog/ended-groups.ts'
+import type { LocalQueueSizes } from './backlog/local-sizes.ts'
 import { QueueMetrics } from './backlog/metrics.ts'
 import { withBacklogQueries } from './backlog/queries.ts'
 import { InboxExporter } from './backup/export.ts'
@@ -32,6 +33,7 @@ import { withOrphanedWills } from './wills/orphaned-wills.ts'
 import { withPacedTimers } from './wills/timer-pacing.ts'
 
 export type { QueueClient } from './backlog/client.ts'
+export type { LocalQueueSizes } from './backlog/local-sizes.ts'
 export {
   furthestBehind,
   LARGEST_MAX,
@@ -127,6 +129,9 @@ export function createInbox(options: InboxOptions): Inbox & {
   readonly queueMetrics: QueueMetrics
   readonly divider: GroupDivider
   readonly tenantInboxes: TenantInboxes
+  readonly sizes: LocalQueueSizes
+  /** True while the usage of a replica that has just opened is incomplete. */
+  isCounting(): boolean
 } {
   const { clock, defer, log, node, incarnations, leases: ports } = options
   const { scheduler, beforeScanStep = (proceed) => proceed() } = options
@@ -144,6 +149,7 @@ export function createInbox(options: InboxOptions): Inbox & {
   })
   loadExtensions()
   if (options.isActive) observer.backlogs.isActive = options.isActive
+  observer.backlogs.ceilings = options.ceilings
   const listing = withBacklogQueries(withFillingQuery(inboxCoprocessor, observer.backlogs), observer, scheduleScan)
   const sweeping = withIndexedSweep(listing, observer, () => options.isOpen('indexed-sweep'))
   const pending = {
@@ -174,10 +180,12 @@ export function createInbox(options: InboxOptions): Inbox & {
     expiryLifter: new ExpiryLifter(ranges),
     restorer: new InboxRestorer(ranges),
     filling: new FillingQueues(ranges, clock, options.isOpen),
-    deadLetters: new DeadLetterClient(ranges, options, clock),
+    deadLetters: new DeadLetterClient(ranges, options, clock, options.ceilings),
     queues: new QueueClient(ranges, options),
     queueMetrics: new QueueMetrics(observer.backlogs, led, clock, { divider, endedGroups }),
     divider,
+    sizes: observer.sizes,
+    isCounting: () => observer.isScanning,
     tenantInboxes: new TenantInboxes(ranges, observer),
     close: () => {
       divider.stop()

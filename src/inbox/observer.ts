@@ -7,6 +7,7 @@ import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/rang
 import { isConnectorInbox } from '../model/connector-inbox.ts'
 import { parseSharedFilter } from '../model/topic.ts'
 import { BacklogIndex, kindOf } from './backlog/backlog-index.ts'
+import { LocalQueueSizes } from './backlog/local-sizes.ts'
 import type { GroupKey, InboxKey, InboxStats, InboxSubscription, SessionHandle, WillPublisher } from './contract.ts'
 import type { FeedScheduler } from './feed/feed-scheduler.ts'
 import type { GroupFeed } from './feed/group-feed.ts'
@@ -50,6 +51,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   readonly stored = new InboxUsageTracker()
   readonly holders = new HolderIndex()
   readonly backlogs = new BacklogIndex()
+  readonly sizes = new LocalQueueSizes(this.backlogs)
   /** The names of the group partitions that may need a periodic check. `GroupMemberGc` removes those that do not. */
   readonly groupsToCheck = new Set<string>()
   readonly wills: WillAttempts
@@ -159,6 +161,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     this.#recordReplicas(range)
     this.#readers.set(range.id, reader)
     this.backlogs.deleteWithin(range)
+    this.sizes.deleteWithin(range)
     this.#countStored(range, reader)
     this.#resubscribe(range)
   }
@@ -200,6 +203,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     for (const bounds of subtract(range, [...this.#open.values()])) {
       this.holders.deleteWithin(bounds)
       this.backlogs.deleteWithin(bounds)
+      this.sizes.deleteWithin(bounds)
     }
     this.#watchServer?.follows(range)
     this.#resubscribe(range)
@@ -213,6 +217,12 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
       if (effect.type === 'count') this.#count(range.id, effect, leader)
       else if (effect.type === 'holders') this.holders.set(effect.name, effect.holders)
       else if (effect.type === 'queues') this.#recordQueues(effect.changes, leader, nowMs)
+      else if (effect.type === 'connector-size')
+        this.sizes.setConnector(
+          effect.name,
+          effect.bytes,
+          this.#counts.some(({ ended }) => !ended),
+        )
       else if (effect.type === 'node') this.#recordNode(range.id, effect)
       else if (effect.type === 'contended') this.contended(range.id, effect)
       else {
@@ -336,7 +346,15 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     this.stored.open(range)
     const count = new InboxUsageScan(
       reader,
-      { tracker: this.stored, holders: this.holders, backlogs: this.backlogs, groups: this.groupsToCheck, range, from },
+      {
+        tracker: this.stored,
+        holders: this.holders,
+        backlogs: this.backlogs,
+        sizes: this.sizes,
+        groups: this.groupsToCheck,
+        range,
+        from,
+      },
       this.#scheduleScan,
     )
     if (from === null || this.isScanning) this.#filling = [...this.#filling, count].filter(({ ended }) => !ended)
@@ -345,7 +363,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
 
   #apply(
     effect:
-      | Exclude<Effect, CountEffect | NodeEffect | ContendedEffect | { type: 'holders' | 'queues' }>
+      | Exclude<Effect, CountEffect | NodeEffect | ContendedEffect | { type: 'holders' | 'queues' | 'connector-size' }>
       | Grown
       | Claim,
     leader: boolean,

@@ -1,5 +1,6 @@
 import type { Scheduler } from '../base/scheduling/scheduler.ts'
 import { type Random, systemRandom, within } from '../base/time/clock.ts'
+import type { SpaceCeilings } from '../model/space-ceiling.ts'
 import { connectorInboxes } from './connectors/connector-inboxes.ts'
 import type {
   Inbox,
@@ -35,6 +36,8 @@ export interface InboxStoreClientOptions extends LocalFeedsOptions {
   scheduler: Scheduler
   /** Whether the cluster is large enough to divide a group's queue. By default it is not. */
   mayDivide?: () => boolean
+  /** The tenants' ceilings while disk space is short. By default, there are none. */
+  ceilings?: SpaceCeilings
 }
 
 /** A shutdown that ran out of time can leave a fleet's feeds open. They are closed in the background after this wait. */

@@ -10,6 +10,7 @@ import { type MqttParts, MqttServer } from '../mqtt/index.ts'
 import type { Listener } from '../mqtt/listener/contract.ts'
 import { type NodeAudit, openAudit } from '../services/audit/wiring.ts'
 import { createDeparture, evictWhenSlow } from '../services/maintenance/wiring.ts'
+import { type NodeSpace, startSpace } from '../services/space/wiring.ts'
 import { followRecords } from '../services/tenants/records.ts'
 import { openTraffic } from '../services/traffic/wiring.ts'
 import type { LeveledLogger } from '../telemetry/logging.ts'
@@ -82,6 +83,7 @@ export class BrokerNode implements NodeParts {
   readonly storedSettings: StoredSettings
   readonly bans: BanList
   readonly services: Services
+  readonly space: NodeSpace
   readonly departure: NodeParts['departure']
   readonly workers: WorkerPool | null = null
   readonly retiredWorkers: NodeWorkers['retired']
@@ -141,6 +143,7 @@ export class BrokerNode implements NodeParts {
       stops.push(followSplitPoints(plugins.splitPoints, this.ranges, clock))
     this.ranges.start()
     disk.watch(this)
+    this.space = startSpace(this, disk.engine)
 
     const { pool, handoff, retired } = ports.workers(this)
     this.workers = pool

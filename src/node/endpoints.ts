@@ -107,6 +107,7 @@ export class Endpoints implements EndpointsPort<ServedNode> {
       ...cluster.sources,
       ...(context.worker === undefined ? [this.#repair, services.parts.barriers, this.#backups] : []),
       connectors.metrics,
+      this.#node.space.monitor,
       { collect: (sink) => this.#api?.metrics?.collect(sink) },
     ]
   }

@@ -22,6 +22,7 @@ import {
   type InboxUsageByTenant,
   type Incarnations,
   type LeasePorts,
+  type LocalQueueSizes,
   type QueueClient,
 } from '../inbox/index.ts'
 import type { Readiness } from '../kv/controller/readiness.ts'
@@ -32,6 +33,7 @@ import type { ServiceName } from '../kv/range/coprocessor.ts'
 import type { TenantFences } from '../kv/remote/tenant-fence.ts'
 import { type BroadcastSizes, currentBroadcastSizes } from '../model/broadcast.ts'
 import { DEFAULT_TENANT, type TenantId } from '../model/ids.ts'
+import { SpaceCeilings } from '../model/space-ceiling.ts'
 import {
   Barriers,
   ClientRegistryDriver,
@@ -144,6 +146,7 @@ export interface Services extends MetricSource {
       clients: MqttParts['clients'] | null
       userConnections: UserConnections
       barriers: Barriers
+      ceilings: SpaceCeilings
       states: TenantStates
       dist: DistService
       inbox: {
@@ -153,6 +156,8 @@ export interface Services extends MetricSource {
         readonly queues: QueueClient
         readonly deadLetters: DeadLetterClient
         readonly divider: GroupDivider
+        readonly sizes: LocalQueueSizes
+        isCounting(): boolean
       }
       retain: { readonly exporter: RetainExporter; readonly restorer: RetainRestorer; readonly tree: RetainedTree }
     }
@@ -251,7 +256,9 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
   const readScheduler = new ReadScheduler({ clock, defer, delay })
   const readBudget = new ReadBudget(options.memory?.readBytesMax)
   const states = followStates(ranges.meta, node, () => ranges.catchUp?.() ?? null)
+  const ceilings = new SpaceCeilings()
   const inbox = createInbox({
+    ceilings,
     isActive: (tenant) => states.isActive(tenant),
     beforeScanStep: (proceed) => dist.afterLoading(proceed),
     serve,
@@ -311,17 +318,18 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
     ]),
     usage: options.usage ?? DEFAULT_USAGE,
     quotas: table.quotas,
+    ceilings,
     bans: options.bans,
     peers,
     ledIds: (keySpace) => idsOf(ranges, keySpace),
   }
   const running = SERVICES.map((service) => service.open(context))
-  return { dist, inbox, retain, running, meter: context.meter, table, delay, barriers }
+  return { dist, inbox, retain, running, meter: context.meter, table, delay, barriers, ceilings }
 }
 
 function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
   const { clock, random, log, node, plugins, hlc, scheduler, labelsMax = METRICS_OPTIONS.tenantsMax.default } = options
-  const { dist, inbox, retain, running, meter, table, delay, barriers } = openStores(ranges, options)
+  const { dist, inbox, retain, running, meter, table, delay, barriers, ceilings } = openStores(ranges, options)
   const { settings } = plugins
   const offered: ServiceParts = Object.assign({}, ...running.map(({ parts }) => parts))
   const traffic = new TenantTraffic(labelsMax, meter)
@@ -394,6 +402,7 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
       delay,
       metadata: ranges.metadata,
       barriers,
+      ceilings,
       states: barriers.states,
       ...joined.registries,
     },

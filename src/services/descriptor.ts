@@ -26,6 +26,7 @@ import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '.
 import type { Reconciler } from '../kv/range/reconcile.ts'
 import type { ErasedCoprocessor } from '../kv/store/erased-types.ts'
 import type { ServeOptions } from '../kv/store/store.ts'
+import type { SpaceCeilings } from '../model/space-ceiling.ts'
 import type { Barriers, Receiver, Router, RulesRow, TopicPrefix, TrafficMeter } from '../mqtt/index.ts'
 import type { createRetain } from '../retain/index.ts'
 import type { Peers, ServiceHost } from '../rpc/index.ts'
@@ -107,6 +108,7 @@ export interface ServiceContext {
   settings: SettingsSource
   states: TenantStates
   quotas: QuotaIndex
+  ceilings: SpaceCeilings
   events: EventBus
   reservedTopics: ReservedTopics
   barriers: Barriers

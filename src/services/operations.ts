@@ -22,6 +22,7 @@ import { wireOverview } from './overview/wiring.ts'
 import { wireQueues } from './queues/wiring.ts'
 import { wireRanges } from './ranges/wiring.ts'
 import { wireRetained } from './retain/wiring.ts'
+import { wireSpace } from './space/wiring.ts'
 import { awaitedByDeletion, wireTenantDeletion } from './tenants/deletion/wiring.ts'
 import { wireTenantList, wireTenants } from './tenants/wiring.ts'
 import { wireTopics } from './topics/wiring.ts'
@@ -54,6 +55,7 @@ const WIRINGS = [
   wireBans,
   wireAudit,
   wireOverview,
+  wireSpace,
   wireDoctor,
   wireTenantDeletion,
 ] as const

@@ -4,7 +4,7 @@ import { TenantWalk } from '../kv/client/tenant-walk.ts'
 import type { StepResponse } from '../kv/range/tenant-removal.ts'
 import type { RangeBytes } from '../tenant/usage/range-bytes.ts'
 import { type CatalogOptions, StreamCatalog } from './catalog/index.ts'
-import type { StreamStore } from './contract.ts'
+import type { StoredBytes, StreamStore } from './contract.ts'
 import { StreamObserver } from './observer.ts'
 import type { StreamRanges } from './ranges.ts'
 import { type ReaderServiceOptions, StreamReaders } from './read/readers.ts'
@@ -35,9 +35,10 @@ export class StreamService implements MetricSource {
   /** Removes all keys of a tenant. Its streams must have been deleted from the catalog. */
   readonly removal: TenantWalk
   readonly #retention: RetentionDriver
+  readonly #observer = new StreamObserver()
 
   constructor(options: StreamServiceOptions) {
-    const observer = new StreamObserver()
+    const observer = this.#observer
     this.bytes = observer.bytes
     const ranges = options.serve(streamCoprocessor, observer, { commandBytes })
     const store = new StreamStoreClient(ranges, options.space, observer, options.led)
@@ -56,6 +57,12 @@ export class StreamService implements MetricSource {
     store.onAbsent = ({ id }) => repairer.check(id, 0)
     this.#retention = new RetentionDriver({ ...options, ranges, observer, repairer, countsMarks })
     this.catalog.watch((changed) => this.#retention.catalogChanged(changed))
+  }
+
+  /** Returns what the streams of a tenant, or of all, store on this node: one item for each stream and range. */
+  localBytes(only?: string): StoredBytes[] {
+    const all = [...this.#observer.storedBytes.values()].flatMap((streams) => [...streams.values()])
+    return only === undefined ? all : all.filter(({ tenant }) => tenant === only)
   }
 
   start(): void {

@@ -9,6 +9,7 @@ import {
   formatConnectorProblems,
 } from '../../services/connectors/cli/problems.ts'
 import { formatLargest, formatProblems, type Problems } from '../../services/queues/cli/problems.ts'
+import { formatSpace, type Space } from '../../services/space/cli/format.ts'
 import { formatQuotaProblems, type QuotaProblems } from '../../services/tenants/cli/quotas.ts'
 import { apiRequestTo, getReadiness, HTTP_MS_MAX } from '../api-client.ts'
 import type { Command, Finish, FlagsOf } from '../commander.ts'
@@ -83,6 +84,8 @@ interface Status {
   connectorProblems?: ConnectorProblem[] | undefined
   /** Likewise, the tenants that are at a quota on stored messages. */
   quotaProblems?: QuotaProblems | undefined
+  /** Likewise, the time until disk space is short. */
+  space?: Space | undefined
 }
 
 /** Prints the readiness, cluster and listeners of a node. */
@@ -123,13 +126,14 @@ async function fetchDetails(target: Target): Promise<Pick<Status, 'details' | 'd
 /** Leaves out a list whose request fails, as it does on a node of an earlier release. */
 async function fetchProblems(
   target: Target,
-): Promise<Pick<Status, 'queueProblems' | 'connectorProblems' | 'quotaProblems'>> {
-  const [queueProblems, connectors, quotaProblems] = await Promise.all([
+): Promise<Pick<Status, 'queueProblems' | 'connectorProblems' | 'quotaProblems' | 'space'>> {
+  const [queueProblems, connectors, quotaProblems, space] = await Promise.all([
     apiRequestTo(target, 'GET /queue-problems', { to: 'list queues', msMax: HTTP_MS_MAX }).catch(() => undefined),
     apiRequestTo(target, 'GET /connectors', { to: 'list connectors', msMax: HTTP_MS_MAX }).catch(() => undefined),
     apiRequestTo(target, 'GET /quota-problems', { to: 'list quotas', msMax: HTTP_MS_MAX }).catch(() => undefined),
+    apiRequestTo(target, 'GET /space', { to: 'show disk space', msMax: HTTP_MS_MAX }).catch(() => undefined),
   ])
-  return { queueProblems, connectorProblems: connectors && connectorProblems(connectors), quotaProblems }
+  return { queueProblems, connectorProblems: connectors && connectorProblems(connectors), quotaProblems, space }
 }
 
 function formatStatus(found: Status): string {
@@ -140,8 +144,9 @@ function formatStatus(found: Status): string {
   const queues = queueProblems === undefined ? '' : formatProblems(queueProblems, '  queue      ')
   const largest = formatLargest(queueProblems?.largest ?? [], '  largest    ')
   const connectors = formatConnectorProblems(found.connectorProblems ?? [], '  connector  ')
+  const space = found.space === undefined ? '' : formatSpace(found.space, '  space      ')
   const quotas = quotaProblems === undefined ? '' : formatQuotaProblems(quotaProblems, '  quota      ')
-  return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}${queues}${connectors}${largest}${quotas}${missing}`
+  return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}${queues}${connectors}${largest}${space}${quotas}${missing}`
 }
 
 /** Formats a node's health problems, cluster, failure tolerance, balancing and listeners. */

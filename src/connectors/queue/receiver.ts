@@ -48,8 +48,12 @@ export class ConnectorReceiver implements Receiver {
   ): BrokerError | null {
     for (const queue of connectors) {
       const { inbox } = queue
-      if (isOwnQueue(inbox, completion) || !holdsBack(queue, qos, completion)) continue
-      const refusal = this.#parts.inbox.fullQueues.refusal({ tenant, inbox }, completion.context.whenFull)
+      if (isOwnQueue(inbox, completion)) continue
+      const { fullQueues } = this.#parts.inbox
+      // The ceiling also stops a publisher that waits for no write, which could otherwise fill the disk.
+      const mayStop = queue.qos > 0 && qos > 0 && completion.hasPublisher
+      if (!mayStop || !(completion.isRefusable || fullQueues.isAtCeiling({ tenant, inbox }))) continue
+      const refusal = fullQueues.refusal({ tenant, inbox }, completion.context.whenFull)
       if (refusal !== null) return refusal
     }
     return null
@@ -60,11 +64,19 @@ export class ConnectorReceiver implements Receiver {
       const { inbox } = queue
       if (isOwnQueue(inbox, completion)) continue
       completion.matched++
-      if (mayMiss(queue, publication.qos, completion) && this.#parts.inbox.fullQueues.has({ tenant, inbox })) {
+      if (this.#misses(tenant, queue, publication.qos, completion)) {
         completion.isPartial = true
         this.#dropped(tenant, inbox, publication)
       } else this.#insert(tenant, publication.message(), queue, completion)
     }
+  }
+
+  /** At the tenant's ceiling, a queue misses only QoS 0. */
+  #misses(tenant: TenantId, queue: MatchedInbox, qos: number, completion: PublishCompletion): boolean {
+    if (!mayMiss(queue, qos, completion)) return false
+    const { fullQueues } = this.#parts.inbox
+    const key = { tenant, inbox: queue.inbox }
+    return fullQueues.has(key) || ((qos === 0 || queue.qos === 0) && fullQueues.isAtCeiling(key))
   }
 
   /**
@@ -114,9 +126,4 @@ function isOwnQueue(inbox: InboxId, { context: { ownQueues } }: PublishCompletio
  */
 function mayMiss(queue: MatchedInbox, qos: number, completion: PublishCompletion): boolean {
   return queue.qos === 0 || qos === 0 || !completion.waits
-}
-
-/** Whether this publish must be refused when the connector's queue is full. */
-function holdsBack(queue: MatchedInbox, qos: number, completion: PublishCompletion): boolean {
-  return completion.hasPublisher && !mayMiss(queue, qos, completion)
 }

@@ -2,6 +2,8 @@
 
 import type { Bounds } from '../../kv/engine/engine.ts'
 import { isDeadLetterInbox } from '../../model/dead-letter-inbox.ts'
+import type { SpaceCeilings } from '../../model/space-ceiling.ts'
+import { reachesCeiling } from '../queue/store/ceiling.ts'
 import type { QueueState } from '../queue/store/queue-record.ts'
 import type { QueueChange } from '../store/effects.ts'
 import { GROUP_MARK, nameOf } from '../store/schema.ts'
@@ -37,6 +39,7 @@ export class BacklogIndex {
     group: new Map<string, Ranking>(),
     'dead-letters': new Map<string, Ranking>(),
   }
+  ceilings: Pick<SpaceCeilings, 'of'> | undefined
   /** The time of the latest applied entry. */
   #nowMs = 0
 
@@ -56,6 +59,11 @@ export class BacklogIndex {
 
   get(name: string): TrackedQueue | undefined {
     return this.#rankings[kindOf(name)].get(tenantOf(name))?.queues.get(name)
+  }
+
+  /** Whether a queue refuses publishers because disk space is short. */
+  isAtCeiling({ name, state }: Pick<TrackedQueue, 'name' | 'state'>): boolean {
+    return reachesCeiling(state, this.ceilings?.of(tenantOf(name))?.bytes)
   }
 
   delete(name: string): void {

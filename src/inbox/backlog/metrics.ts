@@ -62,7 +62,7 @@ export class QueueMetrics {
         .filter(({ name }) => this.#index.isActive(tenantOf(name)))
       const named = all.filter(({ name }) => name.length <= NAME_BYTES_MAX)
       const nowMs = this.#clock.now()
-      const suspects = suspectsAmong(named, nowMs).slice(0, SUSPECTS_MAX)
+      const suspects = suspectsAmong(this.#index, named, nowMs).slice(0, SUSPECTS_MAX)
       const chosen = [...new Set([...selectQueues(named, max / 2, max / 2, nowMs), ...suspects])]
       const help = 'Indexed queues in ranges that this node leads that have no series, because of the limit on series'
       return [
@@ -126,7 +126,11 @@ function collectQueue(sink: MetricSink, tenant: string, queue: WholeQueue): void
     '1 if messages wait for a group or a connected session, and none was acknowledged for a minute',
     Number(queue.stuck),
   )
-  gauge('flockmq_queue_refusing', '1 if the queue is full and refuses publishers', Number(queue.refusing))
+  gauge(
+    'flockmq_queue_refusing',
+    '1 if the queue refuses publishers, because it is full or disk space is short',
+    Number(queue.refusing),
+  )
   if (queue.kind === 'session') {
     const help = '1 if an offline session has at least 10,000 messages or 64 MiB, and got more in the last hour'
     gauge('flockmq_queue_growing', help, Number(queue.growing))

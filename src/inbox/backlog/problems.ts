@@ -41,7 +41,7 @@ export function worstFirst(a: Ranked, b: Ranked): number {
 }
 
 /** Returns the queues that may have a problem, worst first. It reads no storage, so a report must confirm each. */
-export function suspectsAmong(queues: readonly TrackedQueue[], nowMs: number): TrackedQueue[] {
+export function suspectsAmong(index: BacklogIndex, queues: readonly TrackedQueue[], nowMs: number): TrackedQueue[] {
   return queues
     .map((queue) => {
       const kind = kindOf(queue.name)
@@ -52,7 +52,7 @@ export function suspectsAmong(queues: readonly TrackedQueue[], nowMs: number): T
         messages,
         deadLetters,
         stuck: queue.lacksProgress(kind, nowMs),
-        refusing: refusesMessages(queue.state, null, nowMs),
+        refusing: refusesMessages(queue.state, null, nowMs) || index.isAtCeiling(queue),
         usesQos0: isRecentLoss(queue.qos0AtMs ?? 0, nowMs),
         overflowed: queue.hasOverflowed(nowMs),
         growing: queue.isGrowing(kind, nowMs),
@@ -83,7 +83,7 @@ export function readProblems(
       const report = readReport(index, name, reader, nowMs)
       return report === null ? [] : { tenant: tenantOf(name) as TenantId, report: { ...report, members: [] } }
     })
-  const suspects = suspectsAmong(indexed, nowMs)
+  const suspects = suspectsAmong(index, indexed, nowMs)
   const largest = indexed
     .filter(({ state }) => sizeScoreOf(state) >= NOTABLE_SCORE)
     .sort((a, b) => storedBytes(b.state) - storedBytes(a.state))

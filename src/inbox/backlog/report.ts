@@ -49,6 +49,7 @@ export function readReport(index: BacklogIndex, name: string, reader: Reader, no
   // acknowledging unseen.
   const hasWaited = tracked.isLive || (age >= stuckSeconds && (tracked === known || consumers === 0))
   const pausedUntilMs = group && pauseEndOf(group, nowMs)
+  const atCeiling = index.isAtCeiling({ name, state })
   return {
     name: ownerNameOf(parseStart(key).inbox),
     kind,
@@ -64,7 +65,8 @@ export function readReport(index: BacklogIndex, name: string, reader: Reader, no
     ...tracked.rates(nowMs),
     dropped: state.dropped,
     stuck: hasWaited && tracked.lacksProgress(kind, nowMs, stuckSeconds),
-    refusing: refusesMessages(state, null, nowMs),
+    refusing: atCeiling || refusesMessages(state, null, nowMs),
+    atCeiling,
     deadLetters: state.deadLetters ?? 0,
     deadLetterBytes: state.deadLetterBytes ?? 0,
     usesQos0: isRecentLoss(qos0AtMsOf(group), nowMs),

@@ -53,8 +53,10 @@ export interface QueueRates {
 /** The conditions for which a queue needs an operator. */
 export interface QueueProblems {
   stuck: boolean
-  /** True while the queue is full and refuses publishers. */
+  /** True while the queue refuses publishers, because it is full or at its ceiling. */
   refusing: boolean
+  /** True while disk space is short, and the queue has reached its tenant's ceiling. */
+  atCeiling: boolean
   deadLetters: number
   /** True if a group has recently sent a queued message at QoS 0, and still does not require acknowledgements. */
   usesQos0: boolean

@@ -3,6 +3,9 @@ import type { Clock } from '../../base/time/clock.ts'
 import { gateClosed } from '../../cluster/feature-gates.ts'
 import type { Message } from '../../model/message.ts'
 import { NO_LIMIT } from '../../model/queue-limits.ts'
+import type { QueueFull } from '../../model/refusals.ts'
+import { ceilingRefusal, isStopped, type SpaceCeilings } from '../../model/space-ceiling.ts'
+import { backlogNameOf } from '../backlog/local-sizes.ts'
 import type { QueueReport } from '../backlog/types.ts'
 import type { FeedEntry, InboxKey, InboxLimits } from '../contract.ts'
 import { readPartitions } from '../partitions/reports.ts'
@@ -68,8 +71,10 @@ export class DeadLetterClient {
   readonly #ranges: InboxRanges
   readonly #gates: OpenGates
   readonly #clock: Pick<Clock, 'now'>
+  readonly #ceilings: Pick<SpaceCeilings, 'of'> | undefined
 
-  constructor(ranges: InboxRanges, gates: OpenGates, clock: Pick<Clock, 'now'>) {
+  constructor(ranges: InboxRanges, gates: OpenGates, clock: Pick<Clock, 'now'>, ceilings?: Pick<SpaceCeilings, 'of'>) {
+    this.#ceilings = ceilings
     this.#ranges = ranges
     this.#gates = gates
     this.#clock = clock
@@ -78,6 +83,17 @@ export class DeadLetterClient {
   /** Whether dead-letter queues can be stored. */
   get isEnabled(): boolean {
     return this.#gates.isOpen('dead-letter-queues')
+  }
+
+  /**
+   * Returns the error for a publish whose dead letter would go to a queue that is stopped, because disk space is short.
+   * Otherwise returns null. {@link add} does not check this, because a message that was accepted must be kept.
+   */
+  ceilingRefusal({ tenant, inbox }: InboxKey): QueueFull | null {
+    const ceiling = this.#ceilings?.of(tenant)
+    if (!isStopped(ceiling, inbox)) return null
+    const own = backlogNameOf(inbox)
+    return ceilingRefusal(tenant, own.name, ceiling.bytes === 0 ? ceiling.largest : own)
   }
 
   /** Stores a message in a dead-letter queue, in call order. Returns false if the queue refuses it because of `limits`. */

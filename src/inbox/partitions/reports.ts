@@ -72,6 +72,7 @@ function problemsOf(partitions: readonly QueueReport[]): QueueProblems {
     stuck: waiting.length > 0 && waiting.every(({ stuck }) => stuck),
     usesQos0: partitions.some(({ usesQos0 }) => usesQos0),
     refusing: partitions.some(({ refusing }) => refusing),
+    atCeiling: partitions.some(({ atCeiling }) => atCeiling),
     overflowed: partitions.some(({ overflowed }) => overflowed),
     growing: partitions.some(({ growing }) => growing),
     expiring: partitions.some(({ expiring }) => expiring),

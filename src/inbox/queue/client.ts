@@ -1,5 +1,6 @@
 import type { Logger } from '../../base/logging.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
+import { SpaceCeilings } from '../../model/space-ceiling.ts'
 import type { QueueCalls, QueueSize } from '../contract.ts'
 import { mutatePartitions, throughPartitions } from '../partitions/tree.ts'
 import { fenceOf, type InboxRanges, inboxKey, queryAt } from '../ranges.ts'
@@ -14,13 +15,21 @@ import { TopicWrites } from './topic-writes.ts'
 /** An upper bound of all sequence numbers in a queue. */
 const SEQUENCE_MAX = Number.MAX_SAFE_INTEGER - 1
 
+interface Parts {
+  ranges: InboxRanges
+  clock: Clock
+  random: Random
+  log: Logger
+  ceilings?: SpaceCeilings
+}
+
 export function queueCalls(
-  { ranges, clock, random, log }: { ranges: InboxRanges; clock: Clock; random: Random; log: Logger },
+  { ranges, clock, random, log, ceilings = new SpaceCeilings() }: Parts,
   qos0: Qos0Router,
   acceptsUpkeep: () => boolean,
 ): QueueCalls & { fullQueues: FullQueues } {
   const reviews = new LimitReviews(ranges)
-  const fullQueues = new FullQueues({ ranges, reviews, clock, random, log, hasUpkeep: acceptsUpkeep })
+  const fullQueues = new FullQueues({ ranges, reviews, clock, random, log, ceilings, hasUpkeep: acceptsUpkeep })
   const feedback = new InsertFeedback(fullQueues, reviews)
   const writes = new TopicWrites()
   return {
@@ -32,7 +41,9 @@ export function queueCalls(
       const insert: UpkeptInsert = given.dedup ? { ...given, dedup: { keepsRecent: true, ...given.dedup } } : given
       const hasUpkeep = insert.isAdmitted === true && acceptsUpkeep()
       if (hasUpkeep) insert.limitsAtMs = insert.limits?.changedAtMs(tenant) ?? 0
-      const finish = hasUpkeep ? feedback.track(tenant, insert, done) : done
+      const ceiling = ceilings.of(tenant)
+      if (ceiling !== undefined) insert.extension = { ceilingBytes: ceiling.bytes }
+      const finish = hasUpkeep || insert.extension !== undefined ? feedback.track(tenant, insert, done) : done
       const lowered = writes.lowered(tenant, insert)
       const write = writes.begin(tenant, insert)
       insertAll(

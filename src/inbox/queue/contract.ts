@@ -185,8 +185,12 @@ export interface QueueBackpressure {
   watches(tenant: TenantId): boolean
   /** Lists those queues. */
   watched(tenant: TenantId): InboxId[]
-  /** Whether a queue is known to be full. */
+  /** Whether a queue is known to be at its own limits. */
   has(key: InboxKey): boolean
+  /** Whether a queue is known to have reached its tenant's ceiling, because disk space is short. */
+  isAtCeiling(key: InboxKey): boolean
+  /** Returns the error for a publish to any queue of a tenant whose ceiling is 0, or null for another tenant. */
+  tenantRefusal(tenant: TenantId): QueueFull | null
   /** Records that a queue has responded `full` or `overfull`. */
   add(key: InboxKey, provider?: LimitsProvider): void
   /** Returns null if a publish may be routed to this queue now. */
@@ -201,6 +205,8 @@ export interface QueueSpace {
   removed: number
   /** True if space may appear soon: a consumer is connected, entries are expiring, or the limits are being reviewed. */
   mayDrain: boolean
+  /** Set if `bytes` is the space below the tenant's ceiling, and the queue is within its own limits. */
+  isCeiling?: true
 }
 
 /** What a node needs to find the current limits of an offline session. */

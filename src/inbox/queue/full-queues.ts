@@ -3,6 +3,8 @@ import type { Clock, Random } from '../../base/time/clock.ts'
 import { isConnectorInbox, parseConnectorInbox } from '../../model/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../model/ids.ts'
 import { QueueFull } from '../../model/refusals.ts'
+import { ceilingRefusal, type SpaceCeilings, spaceRemedy } from '../../model/space-ceiling.ts'
+import { backlogNameOf } from '../backlog/local-sizes.ts'
 import type { InboxKey, LimitsProvider, QueueBackpressure, QueueSpace, WhenFull } from '../contract.ts'
 import { throughPartitions } from '../partitions/tree.ts'
 import type { InboxRanges } from '../ranges.ts'
@@ -50,13 +52,15 @@ interface Parts {
   clock: Clock
   random: Random
   log: Logger
+  ceilings: Pick<SpaceCeilings, 'of'>
   /** Whether the feature gate `queue-upkeep` is open. Until then, no publisher waits. */
   hasUpkeep(): boolean
 }
 
 /**
- * Watches the queues with backpressure that are full or nearly so. Their publishers wait, or are refused, before any
- * subscriber gets the message. A full queue gets no inserts, so its probes also renew its limits and expire its entries.
+ * Watches the queues that are full or nearly so: those with backpressure, and any at its tenant's ceiling. Their publishers
+ * wait, or are refused, before any subscriber gets the message. A full queue gets no inserts, so its probes also renew its
+ * limits and expire its entries.
  */
 export class FullQueues implements QueueBackpressure {
   readonly #parts: Parts
@@ -70,7 +74,7 @@ export class FullQueues implements QueueBackpressure {
   }
 
   watches(tenant: TenantId): boolean {
-    return this.#queues.size > 0 && this.#queues.has(tenant)
+    return (this.#queues.size > 0 && this.#queues.has(tenant)) || this.#parts.ceilings.of(tenant)?.bytes === 0
   }
 
   watched(tenant: TenantId): InboxId[] {
@@ -78,7 +82,20 @@ export class FullQueues implements QueueBackpressure {
   }
 
   has(key: InboxKey): boolean {
-    return this.#use(key)?.credit.isFull === true
+    const credit = this.#use(key)?.credit
+    return credit?.isFull === true && !credit.isCeiling
+  }
+
+  isAtCeiling(key: InboxKey): boolean {
+    const ceiling = this.#parts.ceilings.of(key.tenant)
+    if (ceiling === undefined) return false
+    const credit = this.#use(key)?.credit
+    return ceiling.bytes === 0 || (credit?.isFull === true && credit.isCeiling)
+  }
+
+  tenantRefusal(tenant: TenantId): QueueFull | null {
+    const ceiling = this.#parts.ceilings.of(tenant)
+    return ceiling?.bytes === 0 ? ceilingRefusal(tenant, ceiling.largest.name, ceiling.largest) : null
   }
 
   add(key: InboxKey, provider?: LimitsProvider): void {
@@ -86,12 +103,15 @@ export class FullQueues implements QueueBackpressure {
   }
 
   refusal(key: InboxKey, whenFull: WhenFull = 'refuse'): QueueFull | null {
+    const stopped = this.tenantRefusal(key.tenant)
+    if (stopped !== null) return stopped
     const queue = this.#use(key)
     if (queue === undefined || !queue.credit.isSpent) return null
     this.#schedule(queue)
     const isRefused = whenFull === 'refuse' ? queue.credit.isFull : queue.credit.isStuck(queue.usedAtMs)
     if (!isRefused && whenFull !== 'wait') return null
-    const error = queueFull(key.inbox, true)
+    const large = queue.credit.isCeiling ? backlogNameOf(key.inbox) : null
+    const error = large ? ceilingRefusal(key.tenant, ownerNameOf(key.inbox), large) : queueFull(key.inbox, true)
     if (!isRefused) {
       error.wait = (retry) => {
         queue.waiters.add(retry)
@@ -99,7 +119,8 @@ export class FullQueues implements QueueBackpressure {
       }
     } else if (!queue.isLogged) {
       queue.isLogged = true
-      this.#parts.log.warn({ tenant: key.tenant, queue: error.owner }, 'Queue full: refusing publishers')
+      const cause = large && { cause: 'disk space is short', remedy: spaceRemedy(key.tenant, large) }
+      this.#parts.log.warn({ tenant: key.tenant, queue: error.owner, ...cause }, 'Queue full: refusing publishers')
     }
     return error
   }
@@ -151,7 +172,8 @@ export class FullQueues implements QueueBackpressure {
     const { clock, random } = this.#parts
     const { credit, timer } = queue
     const nowMs = clock.monotonic()
-    const isUrgent = credit.isSpent && nowMs - queue.usedAtMs < IDLE_MS
+    // A ceiling can stop thousands of abandoned queues, for which no publisher waits.
+    const isUrgent = credit.isSpent && nowMs - queue.usedAtMs < IDLE_MS && !(credit.isCeiling && credit.isStuck(nowMs))
     const intervalMs = isUrgent ? Math.min(PROBE_MS, PROBE_MS_MIN + credit.stalledMs(nowMs)) : IDLE_PROBE_MS
     if (this.#isClosed || timer === null || timer.atMs <= nowMs + intervalMs) return
     timer.cancel()
@@ -193,7 +215,8 @@ export class FullQueues implements QueueBackpressure {
       if (state?.refuses) state.space = { messages: 0, bytes: 0, removed: 0, mayDrain: false }
       return state
     }
-    const query = { type: 'backlog', key, withSpace: true } as const
+    const ceiling = this.#parts.ceilings.of(name.tenant)
+    const query = { type: 'backlog', key, withSpace: true, ...(ceiling && { ceilingBytes: ceiling.bytes }) } as const
     let state = (await ranges.query(key, query)) as BacklogState | null
     if (state?.mayHaveExpired) {
       await ranges.mutate(key, { type: 'drop-expired', key })

@@ -43,6 +43,8 @@ export interface InsertLog {
 /** An insert with what the feature gate `queue-upkeep` adds to it. */
 export interface UpkeptInsert extends Insert {
   limitsAtMs?: number
+  /** Set while the tenant has a ceiling. */
+  extension?: { ceilingBytes: number }
 }
 
 /** A target's response, which `insert-feedback.ts` turns into its result. */
@@ -160,7 +162,7 @@ function sliceKeyOf(tenant: TenantId, inbox: InboxId): Buffer {
 
 export function toCommand(
   tenant: TenantId,
-  { message, dedup, allowance, limitsAtMs, isSlice }: UpkeptInsert,
+  { message, dedup, allowance, limitsAtMs, extension, isSlice }: UpkeptInsert,
   target: InsertTarget,
 ): InsertCommand {
   const command: InsertCommand = {
@@ -179,6 +181,7 @@ export function toCommand(
   if (target.copies !== undefined) command.copies = target.copies
   if (target.orderBy !== undefined) command.orderBy = target.orderBy
   if (allowance !== undefined) command.allowance = allowance
+  if (extension !== undefined) command.extension = extension
   return command
 }
 

@@ -17,6 +17,7 @@ export class QueueCredit {
   #unseen = 0
   #unseenBytes = 0
   #isFull = false
+  #isCeiling = false
   #mayDrain = true
   #removed = -1
   #progressAtMs: number
@@ -29,6 +30,11 @@ export class QueueCredit {
 
   get isFull(): boolean {
     return this.#isFull
+  }
+
+  /** Whether the tenant's ceiling is what limits the queue. */
+  get isCeiling(): boolean {
+    return this.#isCeiling
   }
 
   get isSpent(): boolean {
@@ -59,11 +65,12 @@ export class QueueCredit {
   }
 
   /** Records the space that an insert has left. */
-  reported({ messages, bytes, mayDrain }: QueueSpace, nowMs: number): void {
+  reported({ messages, bytes, mayDrain, isCeiling }: QueueSpace, nowMs: number): void {
     this.#messages = Math.min(this.#messages, messages)
     this.#bytes = Math.min(this.#bytes, bytes)
     if (this.#isFull) return
     this.#isFull = messages <= 0 || bytes <= 0
+    this.#isCeiling = isCeiling === true
     this.#mayDrain = mayDrain
     this.#progressAtMs = nowMs
   }
@@ -81,6 +88,7 @@ export class QueueCredit {
     this.#messages = Math.min(...partitions.map(({ messages }) => messages)) - this.#unseen
     this.#bytes = Math.min(...partitions.map(({ bytes }) => bytes)) - this.#unseenBytes
     this.#isFull = full.length > 0
+    this.#isCeiling = (this.#isFull ? full : partitions).every(({ isCeiling }) => isCeiling)
     this.#mayDrain = full.every(({ mayDrain }) => mayDrain)
     this.#removed = removed
   }

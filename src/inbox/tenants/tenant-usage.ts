@@ -7,6 +7,7 @@ import type { TenantId } from '../../model/ids.ts'
 import type { RangeBytes } from '../../tenant/usage/range-bytes.ts'
 import { UsageView } from '../../tenant/usage/usage-view.ts'
 import type { BacklogIndex } from '../backlog/backlog-index.ts'
+import type { LocalQueueSizes } from '../backlog/local-sizes.ts'
 import type { InboxUsage, InboxUsageByTenant } from '../contract.ts'
 import type { HolderIndex } from '../fencing/holder-index.ts'
 import { groupHolders, sessionHolders } from '../fencing/store/holders.ts'
@@ -181,6 +182,7 @@ export type ScheduleScan = (step: () => void) => void
 export class InboxUsageScan {
   readonly #holders: HolderIndex
   readonly #backlogs: BacklogIndex
+  readonly #sizes: LocalQueueSizes
   readonly #groups: Set<string>
   readonly #cursor: Cursor
   readonly #usage: InboxUsageTracker
@@ -204,6 +206,7 @@ export class InboxUsageScan {
       tracker,
       holders,
       backlogs,
+      sizes,
       groups,
       range,
       from,
@@ -211,6 +214,7 @@ export class InboxUsageScan {
       tracker: InboxUsageTracker
       holders: HolderIndex
       backlogs: BacklogIndex
+      sizes: LocalQueueSizes
       groups: Set<string>
       range: string
       from: string | null
@@ -220,6 +224,7 @@ export class InboxUsageScan {
     this.#usage = tracker
     this.#holders = holders
     this.#backlogs = backlogs
+    this.#sizes = sizes
     this.#groups = groups
     this.#range = range
     this.#from = from
@@ -292,7 +297,8 @@ export class InboxUsageScan {
       stored.messages += storedMessages(queue)
       stored.bytes += storedBytes(queue)
       const isIndexed = queue.tail + queue.dropped > 0 || inbox.startsWith(GROUP_MARK)
-      if (isIndexed && !isConnectorInbox(inbox)) this.#backlogs.found(nameOf(start), queue)
+      if (isConnectorInbox(inbox)) this.#sizes.foundConnector(nameOf(start), storedBytes(queue))
+      else if (isIndexed) this.#backlogs.found(nameOf(start), queue)
     }
     if (this.#more && inbox.startsWith(GROUP_MARK) && cursor.seek(withKind(start, KIND_GROUP)) && isAt(KIND_GROUP)) {
       const group = decodeGroup(cursor.value)

@@ -137,6 +137,8 @@ export class SessionReceiver implements Receiver {
     if (publication.qos === 0 || !fullQueues.watches(tenant) || !completion.hasPublisher) return null
     const { whenFull } = completion.context
     const { unlisted } = entry
+    const stopped = unlisted && fullQueues.tenantRefusal(tenant)
+    if (stopped && unlisted.count(1) > 0) return stopped
     const watched = unlisted && fullQueues.watched(tenant).flatMap((inbox) => unlisted.find(inbox) ?? [])
     // Asking a queue hastens its next probe, so a publish that will wait asks all of them.
     let awaited: QueueFull | null = null

@@ -1,9 +1,7 @@
 /** Connects the alert rules to a running node's metrics. */
-import { statfs } from 'node:fs/promises'
 import type { MetricSource } from '../../base/metrics.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
 import { within } from '../../base/time/clock.ts'
-import { diskSpace } from '../../kv/engine/disk/disk-space.ts'
 import type { Notice } from '../../rpc/generated/doctor.ts'
 import { AlertCheck } from '../../services/doctor/alerts/check.ts'
 import { warning } from '../../services/doctor/report.ts'
@@ -17,18 +15,13 @@ const TOO_SLOW =
   'The metrics were not read in time, so queues, connectors and quotas were not checked: check the load, and try again'
 
 export function openAlerts(
-  { config, services, clock, log }: NodeParts,
+  { services, clock, log }: NodeParts,
   metrics: readonly MetricSource[],
-): { notices(): Promise<Notice[]>; stop(): void } {
-  const { data } = config.node
+): { notices(): Promise<Notice[]> } {
   // Reading a delay monitor resets it, so the one of /metrics cannot be shared.
   const delay = new EventLoopDelay()
   const check = new AlertCheck({
     read: (sink) => new MetricReader([delay, ...metrics], log, services.parts.scheduler).read(sink),
-    diskFreeBytes: () =>
-      statfs(data)
-        .then((stats) => diskSpace(data, stats).freeBytes)
-        .catch(() => Number.NaN),
     clock: civilClock(clock),
   })
   const notices = async () => {
@@ -37,5 +30,5 @@ export function openAlerts(
       (await within(clock, CHECK_MS_MAX, check.notices()).finally(() => delay.stop())) ?? [warning('metrics', TOO_SLOW)]
     )
   }
-  return { notices, stop: () => check.stop() }
+  return { notices }
 }

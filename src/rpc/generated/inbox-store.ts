@@ -31,6 +31,8 @@ export interface CommandExtension {
   soundDigest: number | null
   /** In `detach`: the entries after this one were not sent, except for retained messages (feature gate `publisher-queues`). */
   overtakenAfter: number | null
+  /** In `insert`: the size at which the queue stops, because disk space is short (feature gate `space-ceiling`). */
+  ceilingBytes: number | null
 }
 
 /** The command `lift-expiry` (feature gate `unlimited-queues`). */

@@ -52,6 +52,7 @@ export function diagnose(nodes: readonly ExaminedNode[], shared: readonly Notice
         facts?.ports.map(({ id: _id, seedName: _seedName, ...check }) => ({ from: name, ...check })) ?? [],
     ),
     largestQueues: [],
+    space: { shortInSeconds: null, node: null, ceilings: [] },
   }
 }
 

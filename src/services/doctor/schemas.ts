@@ -2,6 +2,7 @@
 import { Type } from '@sinclair/typebox'
 import { choice, field, list, object, orNull, record, TEXT } from '../../api/schema.ts'
 import { LARGEST } from '../queues/schemas.ts'
+import { SPACE } from '../space/view.ts'
 
 export const REPORT = object({
   findings: list(
@@ -40,6 +41,7 @@ export const REPORT = object({
     'The result of each probe.',
   ),
   largestQueues: LARGEST,
+  space: SPACE,
 })
 
 const PART = record(Type.Unknown(), { description: 'For people to read. Its fields may change in any release.' })

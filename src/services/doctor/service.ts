@@ -27,6 +27,7 @@ export interface DoctorParts {
   /** Returns the notices about the whole cluster, which every node has alike. `checked` names the nodes that responded. */
   sharedNotices(checked: Promise<readonly string[]>): Promise<rpc.Notice[]>
   queues(): Promise<QueueFacts>
+  space(): DoctorReport['space']
   bundlePart(): Promise<BundlePart>
   /** Returns the cluster's ranges, stores and feature gates. */
   clusterPart(): Promise<BundlePart>
@@ -69,7 +70,7 @@ export class Doctor implements rpc.DoctorRpc {
       this.#parts.queues(),
     ])
     const report = diagnose(nodes, [...shared, ...overflowNotices(queues)], this.#parts.wall.now())
-    return { ...report, largestQueues: queues.largest }
+    return { ...report, largestQueues: queues.largest, space: this.#parts.space() }
   }
 
   async bundle(): Promise<Bundle> {

@@ -26,6 +26,8 @@ import { EventHistory } from '../events/history.ts'
 import { problemViews } from '../queues/views.ts'
 import { PAGE_MAX } from '../ranges/range-collector.ts'
 import type { RangeAdminServices } from '../ranges/routes.ts'
+import { spaceView } from '../space/view.ts'
+import type { NodeSpace } from '../space/wiring.ts'
 import { clientNotices } from './clients.ts'
 import { healthNotices } from './diagnose.ts'
 import { warning } from './report.ts'
@@ -47,8 +49,8 @@ interface Sources {
 }
 
 /** Serves the `Doctor` gRPC service. The result also collects the findings of all nodes. */
-export function startDoctor(parts: NodeParts, sources: Sources): Doctor {
-  const { context, cluster, clock, log, stops } = parts
+export function startDoctor(parts: NodeParts & { space: NodeSpace }, sources: Sources): Doctor {
+  const { context, cluster, clock, log } = parts
   const { rangeAdmin, reloader, status, usage, engine, api } = sources
   const machine = async () => {
     const { config } = reloader.current
@@ -58,7 +60,6 @@ export function startDoctor(parts: NodeParts, sources: Sources): Doctor {
     return { hosts: hostsOf(config), certificates, resources: await resourcesOf(config, used) }
   }
   const alerts = openAlerts(parts, sources.metrics)
-  stops.push(async () => alerts.stop())
   const history = new EventHistory(diagnosticsClient(cluster.services, cluster.control))
   const doctor = new Doctor({
     doctors: cluster.services.client(DOCTOR_SERVICE),
@@ -78,6 +79,7 @@ export function startDoctor(parts: NodeParts, sources: Sources): Doctor {
       })
       return problemViews(found, cluster.names, clock)
     },
+    space: () => spaceView(parts.space.reports, cluster.names, null),
     facts: async () => {
       await sources.certificates?.catchUp()
       const members = cluster.memberList.withWorkers()

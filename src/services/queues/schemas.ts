@@ -30,7 +30,11 @@ export const QUEUE = object({
     'boolean',
     `true if messages wait for a group or a connected session, and none was acknowledged for ${STUCK_SECONDS} s.`,
   ),
-  refusing: field('boolean', 'true while the queue is full and refuses publishers.'),
+  refusing: field('boolean', 'true while the queue refuses publishers, because it is full or `atCeiling`.'),
+  atCeiling: field(
+    'boolean',
+    'true while the queue is stopped because disk space is short and it is among the largest.',
+  ),
   overflowed: field('boolean', 'true if `dropped` rose in the last 24 hours.'),
   growing: field(
     'boolean',

@@ -88,6 +88,7 @@ export function unstoredViews(reports: readonly (LocalGroup & { node: string })[
       members: [],
       stuck: false,
       refusing: false,
+      atCeiling: false,
       deadLetters: 0,
       usesQos0: false,
       overflowed: false,

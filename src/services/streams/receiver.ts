@@ -8,12 +8,14 @@ import type { Dedup } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { type Message, messageBytes } from '../../model/message.ts'
 import { MessageOverQuota } from '../../model/refusals.ts'
+import { ceilingRefusal, isStopped } from '../../model/space-ceiling.ts'
+import { streamClientId } from '../../model/stream-inbox.ts'
 import { type Publication, type PublishCompletion, type Receiver, reportUndelivered } from '../../mqtt/index.ts'
 import type { StreamRecorder } from '../../stream/index.ts'
 import type { GaugeQuota } from '../../tenant/index.ts'
 import type { ServiceContext } from '../descriptor.ts'
 
-type Parts = Pick<ServiceContext, 'quotas' | 'events'>
+type Parts = Pick<ServiceContext, 'quotas' | 'events' | 'ceilings'>
 
 /** An upper bound on a record's framing and index entry, without the tenant and the topic that the entry repeats. */
 const RECORD_OVERHEAD_BYTES = 56
@@ -30,7 +32,7 @@ export class StreamReceiver implements Receiver {
   }
 
   /**
-   * Returns an error if the publish must be refused because of the tenant's stream quota. A message whose publisher cannot
+   * Returns an error if the publish must be refused because of the tenant's stream quota or its ceiling. A message whose publisher cannot
    * be notified, such as QoS 0 or a will, is never refused: only the streams miss it.
    */
   refusal(
@@ -39,6 +41,16 @@ export class StreamReceiver implements Receiver {
     { streams }: TopicEntry,
     completion: PublishCompletion,
   ): BrokerError | null {
+    const ceiling = streams.length === 0 ? undefined : this.#parts.ceilings.of(tenant)
+    if (ceiling !== undefined && publication.qos > 0 && completion.hasPublisher) {
+      const stopped = streams.find(
+        (each) => isStopped(ceiling, each.id) && this.#recorder.records(each, publication.topic),
+      )
+      if (stopped !== undefined) {
+        const cause = ceiling.bytes === 0 ? ceiling.largest : ({ kind: 'stream', name: stopped.name } as const)
+        return ceilingRefusal(tenant, streamClientId(stopped.name), cause)
+      }
+    }
     if (
       streams.length === 0 ||
       !isRefusable(publication, completion) ||
@@ -62,11 +74,13 @@ export class StreamReceiver implements Receiver {
     const { topic, payload } = message
     const use = this.#parts.quotas.of(tenant)
     const bytes = recordBytes(tenant, message, dedup)
+    // At the ceiling, a stream still records a will or a delayed message, because the broker has accepted those.
+    const ceiling = message.qos === 0 ? this.#parts.ceilings.of(tenant) : undefined
     for (let i = 0; i < streams.length; i++) {
       const stream = streams[i]!
       if (!this.#recorder.records(stream, topic)) continue
       completion.matched++
-      if (fits) {
+      if (fits && !isStopped(ceiling, stream.id)) {
         use.charge(use.rates.persistentFanoutBytesPerSecond, payload.length)
         this.#append(stream, { message, dedup }, use.totals.streamBytes, bytes, completion)
       } else {

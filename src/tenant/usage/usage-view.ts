@@ -6,7 +6,7 @@ export interface RangeUsage<Usage> {
   tenants: SortedMap<string, Usage>
 }
 
-/** Sums what the tenants store in some ranges. No method visits all tenants. */
+/** Sums what the tenants store in some ranges. Only `entries` visits all tenants. */
 export class UsageView<Usage extends Record<keyof Usage, number>> {
   readonly #ranges: readonly RangeUsage<Usage>[]
 
@@ -19,6 +19,11 @@ export class UsageView<Usage extends Record<keyof Usage, number>> {
     let sum = 0
     for (const { total, tenants } of this.#ranges) sum += (tenant === null ? total : tenants.get(tenant))?.[name] ?? 0
     return sum
+  }
+
+  /** Visits every tenant, once for each range in which it stores something. */
+  *entries(): Iterable<[string, Usage]> {
+    for (const { tenants } of this.#ranges) yield* tenants
   }
 
   has(tenant: string): boolean {

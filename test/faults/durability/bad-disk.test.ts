@@ -375,6 +375,8 @@ test('a stream that fills the disk of LMDB survives kill -9, and deleting it fre
   while ((reasonCode = await publish(talker, acknowledged + 1, marker.repeat(10_000))) < 0x80) acknowledged++
   expect(reasonCode).toBe(0x97)
   expect(acknowledged).toBeGreaterThan(250)
+  // The stream has stopped at its ceiling, a little before the disk is full.
+  fillTo(path, 30)
   await until(async () => expect((await node.readiness()).text).toContain('the disk is nearly full'))
 
   await node.crash()

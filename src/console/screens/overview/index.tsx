@@ -7,6 +7,7 @@ import { Card, Loaded, Page, Segmented, SilentNodes, Stat, TenantPicker, Text } 
 import { HealthBanner, type Overview } from '../cluster/health.tsx'
 import { ConnectorProblems } from '../connectors/problems.tsx'
 import { LargestQueues, QueueProblems, useQueueProblems } from '../queues/problems.tsx'
+import { SpaceNotice } from '../queues/space.tsx'
 import { Fleets, largestFirst } from './fleets.tsx'
 import { type History, HOUR_SECONDS, lastSeconds, useHistory } from './history.ts'
 
@@ -62,6 +63,7 @@ export function OverviewScreen(): VNode {
       <Loaded resource={overview.error !== null && history.data ? { ...history, error: null } : history}>
         {(data) => <Traffic history={lastSeconds(data, SPANS[span] ?? HOUR_SECONDS)} tenant={tenant} />}
       </Loaded>
+      <SpaceNotice tenant={tenant} />
       <LargestQueues data={queues} withTenant={tenant === null} />
       {overview.data && history.data && (
         <LateStarts overview={overview.data} history={lastSeconds(history.data, SPANS[span] ?? HOUR_SECONDS)} />

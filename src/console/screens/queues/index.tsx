@@ -20,6 +20,7 @@ import { useDeclaring } from '../groups/declaring.tsx'
 import { Fill, formatExpiry, formatOldest, formatSize, type Queue } from './common.tsx'
 import { ProblemBadges, QueueProblems, useQueueProblems } from './problems.tsx'
 import { QueuePage } from './queue.tsx'
+import { SpaceNotice } from './space.tsx'
 
 const KINDS = ['session', 'group', 'dead-letters'] as const
 const SORTS = [
@@ -86,6 +87,7 @@ function QueueList({ kind }: { kind: Queue['kind'] | undefined }): VNode {
   return (
     <Page title="Queues" description="The sessions and shared groups that are furthest behind.">
       {list.data?.indexing && <Notice>A node is still indexing its queues, so some may be missing.</Notice>}
+      <SpaceNotice tenant={tenant} />
       <QueueProblems data={problems} withTenant={false} />
       <ConnectorProblems tenant={tenant} />
       <Card flush>

@@ -67,7 +67,13 @@ export function ProblemNotices({ queue }: { queue: Queue }): VNode {
           Its messages are then discarded. Start its client.
         </Notice>
       )}
-      {refusing && (
+      {queue.atCeiling && (
+        <Notice tone="bad" title="This queue refuses publishers, because disk space is short.">
+          It is among the largest. Other subscribers of its topics are affected too. Let it drain, purge it, or enlarge
+          the disk.
+        </Notice>
+      )}
+      {refusing && !queue.atCeiling && (
         <Notice tone="bad" title="This queue is full and refuses publishers.">
           Other subscribers of its topics are affected too. Add consumers, raise the limit, or purge it.
         </Notice>

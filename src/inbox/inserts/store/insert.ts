@@ -10,6 +10,7 @@ import { assign } from '../../groups/store/group-assign.ts'
 import { dropReturned, isOnline } from '../../groups/store/group-entries.ts'
 import { dropNewestFromBacklog, dropOldestFromBacklog } from '../../groups/store/group-ordered.ts'
 import { dropUnclaimed } from '../../groups/store/group-unclaimed.ts'
+import { reachesCeiling, spaceBelowCeiling } from '../../queue/store/ceiling.ts'
 import { isRepeated, remember } from '../../queue/store/dedup.ts'
 import { appendEntry, dropOldest } from '../../queue/store/queue.ts'
 import { SHORT_LIVED_BYTES_MAX } from '../../queue/store/queue-entry-codec.ts'
@@ -38,7 +39,13 @@ export function insert(txn: InboxTxn, command: InsertCommand): InsertResult | In
   if (command.dedup !== null && isRepeated(txn, inbox, queue, command.dedup)) return 'repeated'
   const depth = inbox.isGroup ? (inbox.group.get()?.division?.depth ?? 0) : 0
   if (depth > (command.depth ?? 0)) return { type: 'moved', depth }
-  if (command.limitsAtMs === undefined) return store(txn, inbox, queue, command, false)
+  const ceilingBytes = command.extension?.ceilingBytes ?? undefined
+  if (command.qos === 0 && reachesCeiling(queue, ceilingBytes)) return 'dropped'
+  if (command.limitsAtMs === undefined) {
+    const result = store(txn, inbox, queue, command, false)
+    const space = spaceBelowCeiling(queue, null, ceilingBytes)
+    return space === null || result === 'full' ? result : { type: 'inserted', result, space }
+  }
   beginUpkeep(inbox, queue)
   // An empty queue needs no review, which keeps a broadcast to offline devices cheap.
   const needsReview =
@@ -46,7 +53,7 @@ export function insert(txn: InboxTxn, command: InsertCommand): InsertResult | In
     (queue.messages > 0 || 2 * messageBytes(command.message) > queue.limits.bytesMax)
   const offline = needsReview ? describeOffline(inbox.session.get()!, queue) : null
   const result = store(txn, inbox, queue, command, needsReview && !isFull(queue, 1))
-  const space = spaceOf(queue, inbox.isConnector)
+  const space = spaceBelowCeiling(queue, spaceOf(queue, inbox.isConnector), ceilingBytes)
   if (result === 'full' || (space === null && offline === null)) return result
   const response: InsertedResponse = { type: 'inserted', result }
   if (offline !== null) response.offline = offline

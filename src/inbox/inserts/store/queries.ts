@@ -4,6 +4,7 @@ import { CONNECTOR_RECORD } from '../../connectors/store/connector-record.ts'
 import { isOnline } from '../../groups/store/group-entries.ts'
 import { readGroup } from '../../groups/store/group-record.ts'
 import { readChildren } from '../../partitions/store/group-division.ts'
+import { reachesCeiling, spaceBelowCeiling } from '../../queue/store/ceiling.ts'
 import { decodeEntry } from '../../queue/store/queue-entry-codec.ts'
 import { isExpiryDue, isPassRunning } from '../../queue/store/queue-expiry.ts'
 import { QUEUE_RECORD, type QueueState } from '../../queue/store/queue-record.ts'
@@ -24,7 +25,7 @@ export const INSERT_QUERIES = {
 }
 
 function readBacklog(
-  { key, withSpace }: { key: Uint8Array; withSpace?: true },
+  { key, withSpace, ceilingBytes }: { key: Uint8Array; withSpace?: true; ceilingBytes?: number },
   reader: Reader,
   { nowMs }: QueryContext,
 ): BacklogState | null {
@@ -43,14 +44,15 @@ function readBacklog(
     refuses,
     ...readChildren(key, reader),
   }
-  const space = withSpace ? spaceOf(queue, record !== null) : null
+  const space = withSpace ? spaceBelowCeiling(queue, spaceOf(queue, record !== null), ceilingBytes) : null
   if (space === null) return state
   // A queue with space may still be waiting for the confirmations of its refusals.
   if (nowMs < (queue.refusingUntilMs ?? 0)) space.messages = Math.min(0, space.messages)
   space.mayDrain ||= isPassRunning(queue) || readGroup(reader, key)?.members.some(isOnline) === true
   state.space = space
   state.incarnation = queue.incarnation
-  state.mayHaveExpired = refuses && (queue.upkeep === undefined || isExpiryDue(queue, nowMs))
+  const isStopped = refuses || reachesCeiling(queue, ceilingBytes)
+  state.mayHaveExpired = isStopped && (queue.upkeep === undefined || isExpiryDue(queue, nowMs))
   const session = queue.attached || record !== null ? null : readRecord(reader, key, SESSION_RECORD)
   if (session !== null) state.offline = describeOffline(session, queue)
   return state

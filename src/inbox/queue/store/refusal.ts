@@ -30,7 +30,7 @@ const RESERVE_MESSAGES = 100_000
 const RESERVE_BYTES = 64 * 1024 * 1024
 /** A queue reports its space when that is below one of these, which exceed what one publisher has in flight. */
 const REPORTED_MESSAGES = 5_000
-const REPORTED_BYTES = 4 * 1024 * 1024
+export const REPORTED_BYTES = 4 * 1024 * 1024
 
 export function hasBackpressure({ limits }: QueueState, isConnector: boolean): boolean {
   return isConnector ? limits.dropNewest : limits.refuses === true

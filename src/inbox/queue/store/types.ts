@@ -39,6 +39,8 @@ export interface InsertCommand {
   depth?: number
   /** For an ordered group: what selects the partition and the member. It is not stored. */
   orderBy?: OrderBy
+  /** Set only while the tenant has a ceiling: see `ceiling.ts`. */
+  extension?: CommandExtension
 }
 
 /** The response to an insert whose node must act on the queue's state (feature gate `queue-upkeep`). */

@@ -36,8 +36,10 @@ export const PRESSURE_LIMITS: PressureLimits = {
 
 /** Hysteresis for a full disk: writes resume only when the free space exceeds the minimum by this part of the reserve. */
 const RELIEF_SHARE = 0.1
-/** The engine reclaims space urgently from this part of the reserve above the minimum, which often avoids a rejection. */
-const RECLAIM_SHARE = 0.5
+/** Space is short from this many reserves above the minimum. The largest queues and streams then stop: see `services/space`. */
+export const SHORT_RESERVES = 1
+/** The engine reclaims space urgently from this many reserves above the minimum, so that deleted data stops no queue. */
+const RECLAIM_RESERVES = SHORT_RESERVES + 0.5
 /** The part of the reserve that stays free during the largest compaction, for the writes that are still accepted. */
 const BESIDE_COMPACTION_SHARE = 0.5
 /** The fraction of a small disk (under 4 GiB) that must stay free for writes to be accepted. */
@@ -98,7 +100,7 @@ export class FreeSpaceMonitor {
     const limits = { ...PRESSURE_LIMITS, ...pressureLimits }
     this.refusal = checkDiskPressure(stats, before, limits)
     const spareFiles = limits.filesMax() - (stats.pressure?.files ?? 0)
-    if (spareFiles < 0 || stats.freeBytes < requiredBytes(stats, limits, RECLAIM_SHARE)) engine.reclaim?.()
+    if (spareFiles < 0 || stats.freeBytes < requiredBytes(stats, limits, RECLAIM_RESERVES)) engine.reclaim?.()
     this.lastingRefusal = this.refusal !== null && refusesGrowth(this.refusal) ? this.refusal : null
     if (this.lastingRefusal !== null && before === null)
       log.warn({ err: this.lastingRefusal }, 'Disk almost full: rejecting writes')

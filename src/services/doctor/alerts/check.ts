@@ -1,5 +1,4 @@
 import type { MetricSink } from '../../../base/metrics.ts'
-import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import { type Clock, sleep } from '../../../base/time/clock.ts'
 import type { Notice } from '../../../rpc/generated/doctor.ts'
 import type { Match, Observation } from './conditions.ts'
@@ -10,8 +9,6 @@ import { ALERT_RULES, type AlertRule } from './rules.ts'
 const SAMPLE_MS = 2_000
 /** An event is reported for at least this long, which is the longest window of the alerts on events. */
 const EVENTS_MS = 15 * 60_000
-const DISK_SAMPLE_MS = 3_600_000
-const DISK_SAMPLES_MAX = 7
 /** Maximum notices of one rule on one node. */
 const NOTICES_MAX = 10
 
@@ -19,7 +16,6 @@ export const ALERT_METRICS = Object.values(ALERT_RULES).flatMap(({ when }) => wh
 
 export interface AlertSources {
   read(sink: MetricSink): Promise<void>
-  diskFreeBytes(): Promise<number>
   clock: Clock
 }
 
@@ -32,21 +28,10 @@ export class AlertCheck {
   #baseline: Reading
   /** Becomes the baseline once it is old enough. */
   #nextBaseline: Reading | null = null
-  readonly #disk: { atMs: number; freeBytes: number }[] = []
-  readonly #diskSampling: BackgroundTask
 
   constructor(sources: AlertSources) {
     this.#sources = sources
     this.#baseline = new Reading([], sources.clock.monotonic())
-    this.#diskSampling = new BackgroundTask(sources.clock, () => {
-      void this.#sampleDisk()
-      return DISK_SAMPLE_MS
-    })
-    this.#diskSampling.run()
-  }
-
-  stop(): void {
-    this.#diskSampling.stop()
   }
 
   async notices(): Promise<Notice[]> {
@@ -57,7 +42,7 @@ export class AlertCheck {
     this.#nextBaseline ??= now
     if (now.atMs - this.#nextBaseline.atMs >= EVENTS_MS)
       [this.#baseline, this.#nextBaseline] = [this.#nextBaseline, now]
-    const seen = { now, before, baseline: this.#baseline, timeMs: clock.now(), diskBytesPerSecond: this.#diskTrend() }
+    const seen = { now, before, baseline: this.#baseline, timeMs: clock.now() }
     return Object.values(ALERT_RULES).flatMap((rule) => noticesOf(rule, seen))
   }
 
@@ -65,18 +50,6 @@ export class AlertCheck {
     const reading = new Reading(ALERT_METRICS, this.#sources.clock.monotonic())
     await this.#sources.read(reading)
     return reading
-  }
-
-  async #sampleDisk(): Promise<void> {
-    const { clock, diskFreeBytes } = this.#sources
-    const sample = { atMs: clock.monotonic(), freeBytes: await diskFreeBytes() }
-    if (this.#disk.push(sample) > DISK_SAMPLES_MAX) this.#disk.shift()
-  }
-
-  #diskTrend(): number {
-    if (this.#disk.length < 2) return 0
-    const [first, last] = [this.#disk[0]!, this.#disk.at(-1)!]
-    return (1_000 * (last.freeBytes - first.freeBytes)) / (last.atMs - first.atMs)
   }
 }
 

@@ -9,8 +9,6 @@ export interface Observation {
   baseline: Reading
   /** In ms since 1970. */
   timeMs: number
-  /** The change of the free disk space over the last hours. */
-  diskBytesPerSecond: number
 }
 
 export interface Match extends Series {

@@ -83,14 +83,16 @@ export const ALERT_RULES: Record<string, AlertRule> = {
   },
   FlockmqDiskFills: {
     part: 'disk',
-    when: gauge(
-      'store_disk_free_bytes',
-      ({ value }, { now, diskBytesPerSecond }) =>
-        value + 3 * DAY_SECONDS * diskBytesPerSecond < 0 && value < 0.5 * (now.value('store_disk_bytes') ?? 0),
-      'store_disk_bytes',
-    ),
+    when: gauge('store_space_short_in_seconds', ({ value }) => value < 7 * DAY_SECONDS),
     message:
-      'At the rate of the last hours, the disk is full within three days: see what grows with `flockmq ranges`, or enlarge the disk',
+      'Disk space is short, or will be within a week: drain or end the largest queues, shorten the streams, or enlarge the disk',
+  },
+  FlockmqSpaceShort: {
+    part: 'disk',
+    isCritical: true,
+    when: gauge('store_space_ceiling_bytes', () => true),
+    message:
+      'Disk space is short, so the largest queues and streams of tenant {tenant} refuse publishers: `flockmq status` names the command that frees it',
   },
   FlockmqDiskSlow: {
     part: 'disk',
@@ -147,7 +149,7 @@ export const ALERT_RULES: Record<string, AlertRule> = {
       ({ labels, value }, { before }) => value === 1 || before.value('queue_refusing', labels) === 1,
     ),
     message:
-      'Queue {queue} of tenant {tenant} is full and refuses publishers: start or add consumers, raise its limit, or purge it',
+      'Queue {queue} of tenant {tenant} refuses publishers, because it is full or disk space is short: start or add consumers, raise its limit, or purge it',
   },
   FlockmqQueueStuck: {
     part: 'queues',

@@ -1,11 +1,12 @@
 import { counted } from '../../../base/text/phrases.ts'
 import { formatLine } from '../../../cli/table.ts'
 import { formatLargest } from '../../queues/cli/problems.ts'
+import { formatSpace } from '../../space/cli/format.ts'
 import { type DoctorReport, type Finding, groupsOf, listed } from '../report.ts'
 
 const RELATED_MAX = 4
 
-export function formatReport({ findings, nodes, ports, largestQueues = [] }: DoctorReport): string {
+export function formatReport({ findings, nodes, ports, largestQueues = [], space }: DoctorReport): string {
   const unchecked = nodes.filter(({ state }) => state !== 'checked')
   const errors = findings.filter(({ severity }) => severity === 'error').length
   const found =
@@ -20,7 +21,8 @@ export function formatReport({ findings, nodes, ports, largestQueues = [] }: Doc
       (same) => `Not checked: ${listed(same.map(({ name }) => name))} (${same[0].state.replace('-', ' ')}).`,
     ),
   ]
-  return lines.map((line) => formatLine(line)).join('') + formatLargest(largestQueues, 'Large queue: ')
+  const stored = formatLargest(largestQueues, 'Large queue: ') + (space ? formatSpace(space, 'Space: ') : '')
+  return lines.map((line) => formatLine(line)).join('') + stored
 }
 
 function linesOf({ severity, check, message, related }: Finding): string[] {

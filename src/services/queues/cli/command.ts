@@ -6,6 +6,7 @@ import { confirmLoss } from '../../../cli/prompt.ts'
 import { formatLine } from '../../../cli/table.ts'
 import { topCommand } from '../../../cli/top-commands.ts'
 import { connectorProblems, formatConnectorProblems } from '../../connectors/cli/problems.ts'
+import { formatSpace } from '../../space/cli/format.ts'
 import { formatProblems } from './problems.ts'
 import { formatMessageCount, formatMessages, formatQueue, formatQueues, type MessagePage } from './tables.ts'
 
@@ -75,6 +76,7 @@ async function fetchWarnings(flags: Flags<'list'>): Promise<string> {
     apiRequest(flags, 'GET /connectors', request).then((found) =>
       formatConnectorProblems(connectorProblems(found), 'warning: connector '),
     ),
+    apiRequest(flags, 'GET /space', request).then((found) => formatSpace(found, 'note: ')),
   ])
   return lists.map((each) => (each.status === 'fulfilled' ? each.value : '')).join('')
 }

@@ -3,6 +3,7 @@ import type { Result } from '../../../api-client/client.ts'
 import { counted } from '../../../base/text/phrases.ts'
 import { formatAge, formatBytes, formatLine } from '../../../cli/table.ts'
 import { parseDeadLetterQueueName } from '../../../model/dead-letter-inbox.ts'
+import { spaceRemedy } from '../../../model/space-ceiling.ts'
 import { markStray } from '../../../model/stray-characters.ts'
 
 export type Problems = Result<'GET /queue-problems'>
@@ -35,7 +36,7 @@ export function describeProblems(queue: Queue, tenant: string): string {
   const idleCause = consumers === 0 ? absence : 'no consumer acknowledges'
   const cause = pausedUntil ? 'no job has succeeded since the last dead letter' : idleCause
   return [
-    refusing && 'full, refusing publishers',
+    refusing && (queue.atCeiling ? describeCeiling(queue, tenant) : 'full, refusing publishers'),
     queue.overflowed && `has dropped ${counted(queue.dropped!, 'message')}, because it was full`,
     queue.growing && describeGrowth(queue),
     queue.expiring && describeExpiry(queue),
@@ -47,6 +48,10 @@ export function describeProblems(queue: Queue, tenant: string): string {
   ]
     .filter(Boolean)
     .join('; ')
+}
+
+function describeCeiling(queue: Queue, tenant: string): string {
+  return `refusing publishers, because disk space is short: ${spaceRemedy(tenant, queue)}`
 }
 
 function describeGrowth(queue: Queue): string {

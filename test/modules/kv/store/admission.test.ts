@@ -48,15 +48,15 @@ test('the store stops growing before its files reach the open file limit', () =>
   expect(refusesGrowth(refusal)).toBe(true)
 })
 
-test('near the limit, the engine reclaims space before writes are rejected, and a full disk is noticed sooner', async () => {
+test('near the limit, the engine reclaims space before it is short, and a full disk is noticed sooner', async () => {
   const world = new World({ seed: 1 })
-  let freeBytes = 8 * GIB
+  let freeBytes = 13 * GIB
   let reclaims = 0
   const engine = { stats: () => stats(freeBytes, 100 * GIB), reclaim: () => void reclaims++ } as StoreOptions['engine']
   const watch = new FreeSpaceMonitor({ engine, log: silentLogger, clock: world.clock })
   await world.run(2_000)
   expect(reclaims).toBe(0)
-  freeBytes = 7 * GIB
+  freeBytes = 12 * GIB
   await world.run(150)
   expect(reclaims).toBeGreaterThan(0)
   expect(watch.refusal).toBeNull()

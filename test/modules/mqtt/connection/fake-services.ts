@@ -79,6 +79,8 @@ export class FakeInbox implements Inbox {
     watches: () => false,
     watched: () => [],
     has: () => false,
+    isAtCeiling: () => false,
+    tenantRefusal: () => null,
     add(): void {},
     refusal: () => null,
   }

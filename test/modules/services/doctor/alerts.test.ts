@@ -59,8 +59,7 @@ function readingAt(input: Input, minute: number): Reading {
 function observe(scenario: string): Observation {
   const input = SCENARIOS.find(({ name }) => name.startsWith(scenario))!.input_series
   const [baseline, before, now] = [readingAt(input, 105), readingAt(input, 119), readingAt(input, 120)]
-  const diskBytesPerSecond = (now.value('store_disk_free_bytes')! - before.value('store_disk_free_bytes')!) / 60
-  return { baseline, before, now, timeMs: now.atMs, diskBytesPerSecond }
+  return { baseline, before, now, timeMs: now.atMs }
 }
 
 test('every alert has one counterpart', () => {
@@ -89,9 +88,9 @@ test.each([
   expect(Object.keys(ALERT_RULES).filter((name) => noticesOf(ALERT_RULES[name]!, seen).length > 0)).toEqual(expected)
 })
 
-function nodeWith(collect: (sink: MetricSink) => void, diskFreeBytes = async () => 0) {
+function nodeWith(collect: (sink: MetricSink) => void) {
   const world = new World({ seed: 1 })
-  const check = new AlertCheck({ read: async (sink) => collect(sink), diskFreeBytes, clock: world.clock })
+  const check = new AlertCheck({ read: async (sink) => collect(sink), clock: world.clock })
   return async (afterMinutes: number) => {
     await world.run(afterMinutes * MINUTE_MS)
     const notices = check.notices()
@@ -112,17 +111,17 @@ test('past events are a warning until 15 minutes after they were first reported'
 })
 
 test('a disk that fills and syncs slowly is reported', async () => {
-  let free = 400
+  let daysLeft = 8
   const syncs = new Histogram([0.25, 1])
   const collect = (sink: MetricSink) => {
-    syncs.observe(free < 380 ? 3 : 0.25)
+    syncs.observe(daysLeft < 7 ? 3 : 0.25)
     sink.histogram('flockmq_store_sync_seconds', '', syncs)
-    sink.gauge('flockmq_store_disk_bytes', '', 1_000)
-    sink.gauge('flockmq_store_disk_free_bytes', '', free)
+    sink.gauge('flockmq_store_space_short_in_seconds', '', daysLeft * 86_400)
   }
-  const examine = nodeWith(collect, async () => (free -= 10))
+  const examine = nodeWith(collect)
   expect(await examine(1)).toEqual([])
-  expect((await examine(180)).map(({ message }) => message).join()).toMatch(/within three days.*sync time/)
+  daysLeft = 6
+  expect((await examine(180)).map(({ message }) => message).join()).toMatch(/within a week.*sync time/)
 })
 
 test('a rule lists ten of many queues', async () => {
