@@ -1,7 +1,7 @@
-import { BrokerError, isTemporary } from '../base/errors.ts'
+import { isTemporary } from '../base/errors.ts'
 import type { InboxId, TenantId } from '../model/ids.ts'
 import type { Message } from '../model/message.ts'
-import { MessageBarred, MessageRefused } from '../model/refusals.ts'
+import { isOverQuota, MessageBarred, MessageRefused } from '../model/refusals.ts'
 import type { DelayedMessage } from './contract.ts'
 
 /** The one publisher that inboxes record for all delayed messages. No client id can begin with U+0001. */
@@ -30,7 +30,9 @@ export interface DelayedOutlet {
     dedup: { publisher: InboxId; number: number; floor: number; repeated: boolean; isTakenOver: boolean },
     user: string,
   ): Promise<unknown>
-  /** Reports the final outcome of a message: null if it was published. */
+  /** Stores a message that cannot be published as a dead letter. Resolves to false if the cluster cannot store any yet. */
+  keep(due: DelayedMessage, message: Message, error: unknown): Promise<boolean>
+  /** Reports the final outcome of a message that is no dead letter: null if it was published. */
   report(due: DelayedMessage, dropped: DropReason | null): void
 }
 
@@ -94,16 +96,22 @@ export class BatchPublisher {
     // The number is also the timestamp, so a retry cannot replace a retained message that was published meanwhile.
     const number = this.firstNumber + at
     const dedup = { publisher: PUBLISHER, number, floor: this.firstNumber, repeated, isTakenOver: this.#isTakenOver }
+    const message = { ...due.message, timestamp: number }
+    let isDeadLetter = false
     try {
-      if (dropped === null)
-        await this.#outlet.publish(due.tenant, { ...due.message, timestamp: number }, dedup, due.sender?.user ?? '')
+      if (dropped === null) await this.#outlet.publish(due.tenant, message, dedup, due.sender?.user ?? '')
     } catch (error) {
       if (error instanceof MessageBarred && !repeated) this.#barred.add(at)
       if (isTemporary(error)) return void errors.push(error)
-      if (error instanceof MessageRefused) dropped = 'rule-refused'
-      else dropped = error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED' ? 'quota' : 'undeliverable'
+      dropped = error instanceof MessageRefused ? 'rule-refused' : isOverQuota(error) ? 'quota' : 'undeliverable'
+      isDeadLetter = error instanceof MessageRefused && error.isDeadLetter
+      try {
+        if (dropped === 'undeliverable') isDeadLetter = await this.#outlet.keep(due, message, error)
+      } catch (failure) {
+        return void errors.push(failure)
+      }
     }
     this.#settled.add(at)
-    this.#outlet.report(due, dropped)
+    if (!isDeadLetter) this.#outlet.report(due, dropped)
   }
 }

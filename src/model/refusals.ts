@@ -34,8 +34,12 @@ export class QueueFull extends BrokerError {
 
 /** A rule refused a publish. No receiver has the message, a retry would be refused too, and later ones are not affected. */
 export class MessageRefused extends BrokerError {
-  constructor(message: string) {
+  /** True if the rule has failed, and the message is stored as its dead letter. */
+  readonly isDeadLetter: boolean
+
+  constructor(message: string, isDeadLetter = false) {
     super('INVALID_ARGUMENT', message)
+    this.isDeadLetter = isDeadLetter
   }
 
   /** Payload Format Invalid. */

@@ -304,6 +304,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
     ranges,
     serve,
     dist,
+    matches: options.matches ?? true,
     inbox,
     retain,
     settings,

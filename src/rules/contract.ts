@@ -31,12 +31,12 @@ export const RULE_LIMITS = {
   payloadDepth: 32,
   /** The longest text or byte string that an expression computes, and the largest payload that it produces. */
   valueBytes: 512 * 1024,
-  outputsPerMessage: 256,
+  outputsPerMessage: 2_048,
   /** The size of the outputs of one message, in addition to `outputCopies` times the size of its own payload. */
   outputBytes: 1024 * 1024,
   outputCopies: 4,
   /** The work that the rules may do for one message. README.md defines the unit. */
-  workPerMessage: 2_000_000,
+  workPerMessage: 4_000_000,
 } as const
 
 /** The fields of a message that `set`, `otherwise` and `publish` can give. Every other field is kept. */
@@ -127,6 +127,13 @@ export interface RuleContext {
   user: string
   /** The expressions' `time`. It is read only if a rule uses it, so it may be a getter. */
   readonly time: CivilMs
+  /** True if the message cannot become a dead letter. A rule whose `publish` fails then does not drop it. */
+  lacksDeadLetters?: boolean
+}
+
+/** Whether an input is kept if a rule fails. The publisher of a QoS 0 message has not asked for it to be stored. */
+export function mayBeDeadLetter({ qos }: Message, { lacksDeadLetters }: Omit<RuleContext, 'time'>): boolean {
+  return qos > 0 && !lacksDeadLetters
 }
 
 /** What a rule with `changed` compares. The caller skips the rule's outputs if it remembers `value` under all `names`. */
@@ -174,6 +181,8 @@ export interface RuleResult {
   rule: string | null
   /** For `refuse`: the reason string, which names the rule and has no text from the message. */
   reason: string | null
+  /** The failure of the rule that dropped or refused the message, which makes the input a dead letter. Otherwise null. */
+  deadLetter: RuleFailure | null
   /** The first warning of each rule that has one for this message. */
   warnings: readonly { ruleIndex: number; warning: RuleWarning }[]
   /** Empty after a refusal. */
@@ -213,7 +222,7 @@ export type StepOutcome =
   | 'unchanged'
   /** The rule ran, and the message goes on. */
   | 'applied'
-  /** The rule could not be evaluated, and the message goes on. */
+  /** The rule could not be evaluated, for all items or for some. The message goes on, unless it is a dead letter. */
   | 'failed'
   | 'set-aside'
   | 'dropped'

@@ -13,6 +13,7 @@ import { attempt, type CompiledMemory, comparisonOf } from './changed.ts'
 import {
   type Comparison,
   type Forecast,
+  mayBeDeadLetter,
   newRuleCounters,
   RULE_LIMITS,
   type RuleContext,
@@ -33,7 +34,7 @@ import type { Expression } from './expression.ts'
 import { forecast } from './forecast.ts'
 import { toJson } from './json.ts'
 import { type CompiledFields, rewrite, topicOf, unlessDeleted } from './rewrite.ts'
-import { Scope } from './scope.ts'
+import { PAYLOAD_TOO_LARGE, Scope } from './scope.ts'
 import type { Value } from './values.ts'
 import { COST, OUT_OF_WORK, Work } from './work.ts'
 
@@ -139,6 +140,7 @@ export class Evaluator implements RuleSet {
 class Pass extends Scope {
   #verdict: RuleVerdict = 'pass'
   #reason: string | null = null
+  #deadLetter: RuleFailure | null = null
   #warned: RuleResult['warnings'][number][] | null = null
   #outputs: RuleOutput[] | null = null
   /** The bytes that further outputs may have. */
@@ -168,6 +170,7 @@ class Pass extends Scope {
       this.#step.outputs = this.#outputs?.filter(({ ruleIndex }) => ruleIndex === index) ?? []
     }
     if (this.#verdict === 'refuse') this.#outputs = this.#comparisons = null
+    if (!mayBeDeadLetter(this.message, this.context)) this.#deadLetter = null
     if (this.#isUnchecked) {
       // A refusal would also have discarded the outputs of the other rules.
       this.#outputs &&= this.#outputs.filter(isDeletion)
@@ -182,6 +185,7 @@ class Pass extends Scope {
       message: this.message,
       rule: last,
       reason: this.#reason,
+      deadLetter: this.#deadLetter,
       warnings: this.#warned ?? NONE,
       outputs: this.#outputs ?? NONE,
       failures: this.#failures ?? NONE,
@@ -244,8 +248,13 @@ class Pass extends Scope {
         if (rule.builtIn) this.#publishBuiltIn(rule, rule.publish)
         else this.#publish(rule, rule.publish, false)
       } catch (fault) {
-        // The rule's `drop` is skipped too, or a message that could not be republished would be lost.
-        return this.#fail(rule, counters, fault)
+        this.#fail(rule, counters, fault)
+        // The outputs do not stand for the whole message, so it must be kept, or else go on.
+        if (rule.drop && mayBeDeadLetter(this.message, this.context)) {
+          this.#verdict = 'drop'
+          this.#deadLetter = counters.lastError
+        }
+        return 'failed'
       }
     }
     if (!rule.drop) return 'applied'
@@ -282,6 +291,9 @@ class Pass extends Scope {
       return this.#read('require', rule.require!) === true
     } catch (fault) {
       this.#fail(rule, counters, fault)
+      // A message that exceeds a limit of the broker may well meet the rule.
+      if (rule.otherwise === null && (fault === OUT_OF_WORK || fault === PAYLOAD_TOO_LARGE))
+        this.#deadLetter = counters.lastError
       return false
     }
   }
@@ -303,6 +315,7 @@ class Pass extends Scope {
   }
 
   #refuseUnevaluated(rule: CompiledRule, counters: RuleCounters): StepOutcome {
+    this.#deadLetter = counters.lastError
     return this.#refuse(counters, `Rule "${rule.name}" cannot be evaluated for this message (${this.field})`)
   }
 
@@ -340,7 +353,7 @@ class Pass extends Scope {
     return 'applied'
   }
 
-  /** Adds all of a rule's outputs, or none. */
+  /** Adds a rule's outputs. If some items fail, it adds the others before it throws. Above a limit, it adds none. */
   #publish(rule: CompiledRule, fields: CompiledFields, onlyDeletions: boolean): void {
     const deletes = this.isDeletion && fields.retain !== false
     if (onlyDeletions && !deletes) return
@@ -348,19 +361,30 @@ class Pass extends Scope {
     if (items === undefined) return
     this.#checkCount(items.length)
     const outputs: RuleOutput[] = []
+    let failed: { fault: Fault; field: string; item: number; count: number } | null = null
     this.items = items
-    try {
-      for (let item = 0; item < items.length; item++) {
-        this.index = item
+    for (let item = 0; item < items.length; item++) {
+      this.index = item
+      try {
         const message = rewrite(this, fields, topicOf(this, fields), deletes)
         this.spend(COST.output)
         outputs.push({ message, rule: rule.name, ruleIndex: rule.index, item })
+      } catch (fault) {
+        if (fault === NO_PAYLOAD) return
+        if (rule.forEach === null || fault === OUT_OF_WORK || !(fault instanceof Fault)) throw fault
+        failed ??= { fault, field: this.field, item, count: 0 }
+        failed.count++
+        this.spend(COST.fault)
       }
-    } catch (fault) {
-      if (fault === NO_PAYLOAD) return
-      throw fault
     }
     this.#emit(outputs)
+    if (failed === null) return
+    const { fault, field, item, count } = failed
+    const others = count === 1 ? '' : ` and ${count - 1} more`
+    this.field = field
+    // The outputs are incomplete, so they cannot stand for a later message with the same value.
+    this.#compared = null
+    throw new Fault(`item ${item}${others}: ${fault.problem}`, fault.offset, fault.quoted)
   }
 
   /** Adds the one output of a built-in rule, whatever the tenant's own rules have used up. */

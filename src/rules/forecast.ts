@@ -113,8 +113,8 @@ class Walk {
     if (rule.publish !== null) {
       const copy = this.#topicOf(moved, rule.publish)
       const isPartial = rule.changed !== null || rule.forEach !== null
-      // A `publish` that fails skips the rule's `drop`.
-      if (copy === FAILS) drops = false
+      // If a `publish` fails, its rule's `drop` makes the message a dead letter, but lets one at QoS 0 go on.
+      if (copy === FAILS) [conditional, drops] = [conditional || drops, false]
       else report('copy', copy, isPartial)
       if (typeof copy === 'string') add(this.#copies, copy, conditional || isPartial)
     }

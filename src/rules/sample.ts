@@ -53,6 +53,7 @@ export interface ShownStep {
 export interface TestResult {
   outcome: (typeof OUTCOMES)[keyof typeof OUTCOMES]
   reason: string | null
+  isDeadLetter: boolean
   message: ShownMessage | null
   outputs: (ShownMessage & { rule: string })[]
   steps: ShownStep[]
@@ -85,6 +86,7 @@ export function testRules(set: RuleSet, sample: Sample, time: CivilMs, check: Sa
   return {
     outcome: OUTCOMES[result.verdict],
     reason: result.reason,
+    isDeadLetter: result.deadLetter !== null,
     message: result.verdict === 'pass' || result.verdict === 'set-aside' ? show(result.message) : null,
     outputs: result.outputs.map(({ rule, message }) => ({ rule, ...show(message) })),
     steps: steps.map(({ rule, outcome, values, failure, warnings, message, outputs }) => ({
@@ -132,6 +134,7 @@ function applyCheck(set: RuleSet, result: RuleResult, steps: RuleStep[], check: 
     Object.assign(result, {
       verdict: 'refuse',
       outputs: [],
+      deadLetter: result.message.qos > 0 ? step.failure : null,
       reason: `Rule "${step.rule}" refused the message: ${problem.why}`,
     })
   }
@@ -140,6 +143,7 @@ function applyCheck(set: RuleSet, result: RuleResult, steps: RuleStep[], check: 
     if (refusal === null) return true
     const step = steps[ruleIndex]!
     fail(step, 'publish', refusal)
+    if (result.verdict === 'drop' && step.rule === result.rule && message.qos > 0) result.deadLetter = step.failure
     step.outcome = 'failed'
     step.outputs = step.outputs.filter((output) => output.item !== item)
     return false

@@ -12,6 +12,10 @@ import { COST, Work } from './work.ts'
 
 const NO_ITEMS: readonly Value[] = []
 
+export const PAYLOAD_TOO_LARGE = new Fault(
+  `the payload is larger than ${RULE_LIMITS.payloadBytes} bytes, the most that a rule can parse`,
+)
+
 export class Scope extends Work {
   readonly host: RuleHost
   readonly context: RuleContext
@@ -65,8 +69,7 @@ export class Scope extends Work {
   text(): string {
     if (this.#text !== undefined) return this.#text
     const bytes = this.bytes()
-    if (bytes.length > RULE_LIMITS.payloadBytes)
-      throw new Fault(`the payload is larger than ${RULE_LIMITS.payloadBytes} bytes, the most that a rule can parse`)
+    if (bytes.length > RULE_LIMITS.payloadBytes) throw PAYLOAD_TOO_LARGE
     this.spend(bytes.length)
     if (!isUtf8(bytes)) throw new Fault('the payload is not UTF-8 text')
     this.#text = asBuffer(bytes).toString()

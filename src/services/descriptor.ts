@@ -103,6 +103,8 @@ export interface ServiceContext {
   ledIds(keySpace: ServiceName): ReadonlySet<string>
   peers: Peers
   dist: DistService
+  /** False on a node that has no copy of the routes, and so cannot route messages. */
+  matches: boolean
   inbox: ReturnType<typeof createInbox>
   retain: ReturnType<typeof createRetain>
   settings: SettingsSource

@@ -92,6 +92,10 @@ export interface PublishContext extends ReadResult {
   arrival?: number
   /** The broadcast that the message may join. The stage sets it if the message begins one. */
   broadcast?: Broadcast | null
+  /** Set for a dead letter that is retried. It keeps its timestamp, and the rules skip the outputs that it has had. */
+  retried?: { outputs: readonly string[] }
+  /** True if the message is only retained, so that a retry as a dead letter would wrongly deliver it. */
+  isOnlyRetained?: boolean
   /** What the rules made of a message that is passed again, so that they run and count once. */
   ruled?: { ruling: Ruling; expirySeconds: number } | undefined
 }

@@ -178,7 +178,7 @@ export abstract class QueuedPublish implements Entry {
   #renew(isStored: boolean): boolean {
     const { message } = this
     const { hlc, clock } = this.stage
-    const isNew = ORIGINS[this.#origin].isRefusable
+    const isNew = ORIGINS[this.#origin].isRefusable && this.context.retried === undefined
     if (hlc === undefined || !(isNew || this.context.followsHold) || message.withdrawEarlyMs !== undefined) return true
     message.timestamp = hlc.next(clock.now())
     if (this.#expirySeconds <= 0 || isStored || !isNew) return true

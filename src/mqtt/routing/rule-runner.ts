@@ -3,11 +3,13 @@ import type { MetricSink } from '../../base/metrics.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { TenantId } from '../../model/ids.ts'
-import type { Message } from '../../model/message.ts'
-import { MessageRefused } from '../../model/refusals.ts'
+import { type Message, messageBytes } from '../../model/message.ts'
+import { isOverQuota, MessageRefused } from '../../model/refusals.ts'
 import { thresholds } from '../../model/thresholds.ts'
+import { queueQuotaError } from './fanout-limits.ts'
+import { ORIGINS, type Origin } from './origins.ts'
 import { type Publication, packetBytes } from './publication.ts'
-import type { PublishContext } from './publish-completion.ts'
+import type { PublishContext, Published } from './publish-completion.ts'
 import type { MessageCheck, Ruling } from './rows.ts'
 import type { CachedMove, TopicSlot } from './topic-cache.ts'
 import type { Topics, TopicsParts } from './topics.ts'
@@ -72,8 +74,8 @@ export class RuleRunner {
     return Math.min(settings.of(tenant).packetBytesMax, packetBytesMax)
   }
 
-  /** Returns what the rules made of a message, or the error for its publisher. */
-  run(tenant: TenantId, input: Message, context: PublishContext): Ruling | BrokerError {
+  /** Returns what the rules made of a message, or the error for its publisher. A dead letter needs {@link keepInput}. */
+  run(origin: Origin, tenant: TenantId, input: Message, context: PublishContext): Ruling | BrokerError {
     const { rules, metadata, clock, events } = this.#parts
     const { publisher, topic, qos } = input
     if (metadata?.missing) {
@@ -84,16 +86,42 @@ export class RuleRunner {
     const startMs = clock.monotonic()
     const ruling = rules!.apply(tenant, input, context, this.check)
     this.#countTime(tenant, startMs)
+    // A connector keeps a refused message among its own dead letters.
+    const isKept = ruling.storeDeadLetter !== undefined && (ruling.refusal === null || origin !== ORIGINS.connector)
     if (ruling.refusal !== null) {
-      events.drop('rule-refused', tenant, publisher, topic, qos)
       const refusal = new MessageRefused(ruling.refusal)
       events.report('publish.refused', tenant, publisher, refusal.reasonCode, { topic, qos, message: ruling.refusal })
+      if (isKept) return ruling
+      if (context.retried === undefined) events.drop('rule-refused', tenant, publisher, topic, qos)
       return refusal
     }
-    if (ruling.message === null) events.drop('rule-dropped', tenant, publisher, topic, qos)
+    if (ruling.message === null && !isKept) events.drop('rule-dropped', tenant, publisher, topic, qos)
     for (const { message, isBuiltIn } of ruling.outputs)
       if (ruling.hold === null || isBuiltIn) this.charge(tenant, message)
     return ruling
+  }
+
+  /**
+   * Returns what replaces `done` for an input that becomes a dead letter, or else the error for its publisher. The letter
+   * is stored after the outputs, because its retry skips them.
+   */
+  keepInput(origin: Origin, tenant: TenantId, input: Message, ruling: Ruling, done: Published): Published | Error {
+    const total = this.#parts.table.quotas.of(tenant).totals.persistentSessionBytes
+    const bytes = messageBytes(input)
+    const fits = total.fits(bytes)
+    if (!fits) this.#parts.events.drop('quota', tenant, input.publisher, input.topic, input.qos)
+    if (!fits && origin.isRefusable) return queueQuotaError(tenant)
+    const refusal = ruling.refusal === null ? null : new MessageRefused(ruling.refusal, fits)
+    return (error, matched) => {
+      const isRepeated = error !== null && (origin.isRefusable || !isOverQuota(error))
+      if (isRepeated || !fits) return done(error ?? refusal, matched)
+      total.reserve(bytes)
+      const ended = (outcome: Error | null): void => {
+        total.reserve(-bytes)
+        done(outcome, matched)
+      }
+      ruling.storeDeadLetter!(input).then(() => ended(error ?? refusal), ended)
+    }
   }
 
   /** Counts an output against the tenant's inbound rates. {@link run} does so for those that are not held. */

@@ -6,7 +6,7 @@ import type { Message } from '../../model/message.ts'
 import { isOverQuota, QueueFull } from '../../model/refusals.ts'
 import type { RetainReservation, RetainResult } from '../../retain/index.ts'
 import type { Dispatcher, Keyed } from './dispatcher.ts'
-import type { Origin } from './origins.ts'
+import { ORIGINS, type Origin } from './origins.ts'
 import { outputKey, separateTimestamps } from './outputs.ts'
 import { asOrdinary } from './owned-prefixes.ts'
 import {
@@ -58,9 +58,11 @@ export class RulingRouter {
 
   /** Routes what the rules make of a message. All results share one acknowledgement, and meet no further rule. */
   pass(origin: Origin, tenant: TenantId, input: Message, context: PublishContext, done: Published): Deferral {
-    const ruling = context.ruled ? renewed(context.ruled, input) : this.#rules.run(tenant, input, context)
+    const ruling = context.ruled ? renewed(context.ruled, input) : this.#rules.run(origin, tenant, input, context)
     if (ruling instanceof Error) return endWith(done, ruling)
-    const deferral = this.#route(origin, tenant, input, ruling, context, done)
+    const routed = ruling.storeDeadLetter ? this.#rules.keepInput(origin, tenant, input, ruling, done) : done
+    if (routed instanceof Error) return endWith(done, routed)
+    const deferral = this.#route(origin, tenant, input, ruling, context, routed)
     if (deferral !== null || context.whenFull === 'wait') context.ruled = { ruling, expirySeconds: input.expirySeconds }
     return deferral
   }
@@ -115,7 +117,7 @@ export class RulingRouter {
 
   /** Stores those results of the rules that have RETAIN, and delivers none. Resolves to the result for the message itself. */
   async retain(tenant: TenantId, message: Message): Promise<RetainResult> {
-    const ruling = this.#rules.run(tenant, message, {})
+    const ruling = this.#rules.run(ORIGINS.api, tenant, message, { isOnlyRetained: true })
     if (ruling instanceof Error) throw ruling
     const results = this.#resultsOf(tenant, ruling, null).filter((result) => result.message.retain)
     const store = (together: readonly Result[]) => {

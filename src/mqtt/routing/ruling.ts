@@ -13,6 +13,8 @@ export interface Ruling {
   outputs: readonly Output[]
   /** The reason for the publisher, if the message is refused. */
   refusal: string | null
+  /** Set if a rule has failed, and the input must be kept. The function resolves when the dead letter is committed. */
+  storeDeadLetter?: ((input: Message) => Promise<unknown>) | undefined
   /**
    * Set if the rules decide later which outputs to publish. The message and the built-in outputs do not wait for that.
    * It returns the function to call if those fail.

@@ -1,5 +1,8 @@
 import { DelayedService } from '../../delayed/node.ts'
 import { nameDelayed, reconcileDelayed } from '../../delayed/store/reconcile.ts'
+import type { Router } from '../../mqtt/index.ts'
+import { DeadLetterAdmin } from '../dead-letters/admin.ts'
+import { republisher } from '../dead-letters/republish.ts'
 import type { RunningService, ServiceDescriptor } from '../descriptor.ts'
 import { DelayedAdmin } from './admin.ts'
 import { DELAYED_BACKUP } from './backup.ts'
@@ -18,6 +21,8 @@ export const delayedService = {
   backup: DELAYED_BACKUP,
   open(context) {
     const { ranges, ledIds, settings, clock } = context
+    const { deadLetters } = context.inbox
+    let router: Router | null = null
     const service = new DelayedService({
       ...context,
       space: ranges.keySpace('delayed'),
@@ -29,14 +34,22 @@ export const delayedService = {
     const delayed = service.client
     context.rangeBytes.set('delayed', service.bytes)
     return {
-      parts: { delayed },
+      parts: { delayed, delayedDeadLetters: deadLetters },
       prefixes: [new DelayedPrefix(context, delayed)],
       tenantData: {
         count: async (tenant) => ({ delayedMessages: (await delayed.usage(tenant)).messages }),
         remove: (tenant) => delayed.removeTenant(tenant).then(() => true),
       },
-      start: (router) => service.start(delayedOutlet({ ...context, router })),
-      routes: () => delayedRoutes(new DelayedAdmin({ delayed, settings, clock })),
+      start: (started) => {
+        router = started
+        service.start(delayedOutlet({ ...context, router, deadLetters }))
+      },
+      routes: () =>
+        delayedRoutes(
+          new DelayedAdmin({ delayed, settings, clock }),
+          new DeadLetterAdmin(deadLetters, clock),
+          republisher(context, router!),
+        ),
       collect: (sink) => service.collect(sink),
       drain: (msMax) => service.stop(msMax),
     } satisfies RunningService

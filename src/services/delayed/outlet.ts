@@ -1,11 +1,12 @@
 import type { BanList } from '../../auth/index.ts'
-import { BrokerError } from '../../base/errors.ts'
+import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { DelayedOutlet } from '../../delayed/index.ts'
 import type { Dist } from '../../dist/index.ts'
 import type { EventBus } from '../../events/index.ts'
 import type { Router } from '../../mqtt/index.ts'
 import type { TenantStates } from '../../tenant/index.ts'
+import { addDeadLetter, type DeadLetterStore } from './dead-letters.ts'
 
 const LOAD_MS_MAX = 5_000
 
@@ -14,12 +15,14 @@ interface OutletParts {
   router: Router
   dist: Pick<Dist, 'hasMatchLease' | 'awaitMatchLease'>
   events: EventBus
+  deadLetters: DeadLetterStore
   states?: Pick<TenantStates, 'catchUp'>
   bans?: Pick<BanList, 'match' | 'loaded' | 'whenLoaded'> | undefined
 }
 
 /** Authorizes and routes delayed messages that are due. The sender may be offline, so it is authorized as for a will. */
-export function delayedOutlet({ router, dist, events, bans, states, scheduler }: OutletParts): DelayedOutlet {
+export function delayedOutlet(parts: OutletParts): DelayedOutlet {
+  const { router, dist, events, deadLetters, bans, states, scheduler } = parts
   const whenLeased: DelayedOutlet['whenReady'] = (tenant) => {
     if (dist.hasMatchLease(tenant)) return null
     return new Promise((resolve, reject) => {
@@ -68,6 +71,11 @@ export function delayedOutlet({ router, dist, events, bans, states, scheduler }:
     copies: ({ tenant, message, sender }) => router.storedCopies(tenant, message, sender?.user ?? ''),
     publish: (tenant, message, dedup, user) =>
       router.publish('delayed', tenant, message, { dedup, user, queue: dedup.publisher }),
+    keep: async (due, message, error) => {
+      if (!deadLetters.isEnabled) return false
+      await addDeadLetter(deadLetters, { ...due, message }, 'unpublishable', errorMessage(error))
+      return true
+    },
     report: ({ tenant, message: { publisher, topic, qos } }, dropped) => {
       // The router has already reported a message that exceeds a quota, or that a rule refused.
       if (dropped === null || dropped === 'quota' || dropped === 'rule-refused') return

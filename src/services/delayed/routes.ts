@@ -2,10 +2,14 @@ import { type QueryOf, route } from '../../api/define-route.ts'
 import { field, object, orNull } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { DelayedScan } from '../../delayed/index.ts'
+import type { DeadLetterAdmin } from '../dead-letters/admin.ts'
+import type { Republisher } from '../dead-letters/republish.ts'
+import { deadLetterRoutes } from '../dead-letters/routes.ts'
 import type { DelayedAdmin } from './admin.ts'
+import { deadLetterKey } from './dead-letters.ts'
 import { CANCELLED, CANCELLED_PAGE, ID, LIMIT_DEFAULT, PAGE, PENDING, PENDING_PAGE } from './schemas.ts'
 
-export function delayedRoutes(delayed: DelayedAdmin) {
+export function delayedRoutes(delayed: DelayedAdmin, deadLetters: DeadLetterAdmin, republish: Republisher) {
   return [
     route('GET /tenants/{tenant}/delayed', {
       role: 'read',
@@ -57,6 +61,16 @@ export function delayedRoutes(delayed: DelayedAdmin) {
         bytesMax: orNull('integer', 'The setting `delayedBytesMax`, or null if it is unlimited.'),
       }),
       handle: ({ params }) => delayed.usage(params.tenant),
+    }),
+    ...deadLetterRoutes('/tenants/{tenant}/delayed-dead-letters', {
+      tag: 'messages',
+      what: 'the delayed messages that were not published when they were due',
+      admin: deadLetters,
+      find: ({ tenant }) => ({
+        key: deadLetterKey(tenant),
+        label: 'delayed publishing',
+        redeliver: (letter) => republish(tenant, letter),
+      }),
     }),
   ]
 }

@@ -2,6 +2,8 @@ import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { SPARKPLUG_PREFIX } from '../../model/sparkplug.ts'
 import type { Router } from '../../mqtt/index.ts'
+import { DeadLetterAdmin } from '../dead-letters/admin.ts'
+import { republisher } from '../dead-letters/republish.ts'
 import type { RunningService, ServiceConfiguration, ServiceDescriptor } from '../descriptor.ts'
 import { removeSettings } from '../tenants/deletion/metadata.ts'
 import { RuleAdmin } from './admin.ts'
@@ -24,7 +26,8 @@ export const rulesService = {
     { name: CONFIGURED_SECTION, verify: checkList, isConfigured: () => true },
   ],
   backup: RULES_BACKUP,
-  open({ ranges, node, settings, retain, ledIds, clock, random, log }) {
+  open(context) {
+    const { ranges, node, settings, inbox, retain, ledIds, clock, random, log } = context
     let router: Router | null = null
     const local = ranges.meta
     const meta = new MetaSettings({ meta: ranges.metaRanges, local }, clock)
@@ -56,7 +59,7 @@ export const rulesService = {
           sizeOf: (tenant: TenantId) => sizeOf(local.state.setting(RULES_SECTION, keyOf(tenant))?.value ?? null),
         },
       },
-      rules: new RulesStep((tenant) => catalog.of(tenant), changes, clock),
+      rules: new RulesStep((tenant) => catalog.of(tenant), changes, inbox.deadLetters, clock),
       prefixes: [
         {
           kind: 'reserved',
@@ -82,7 +85,8 @@ export const rulesService = {
       routes: ({ rpc }) => {
         rpc.serve(RULES_SERVICE, rulesServer(meta, catalog, statistics))
         const nodes = rpc.client(RULES_SERVICE)
-        return ruleRoutes(new RuleAdmin({ meta, catalog, nodes, settings, clock, hostOf, check: router!.checkRuled }))
+        const admin = new RuleAdmin({ meta, catalog, nodes, settings, clock, hostOf, check: router!.checkRuled })
+        return ruleRoutes(admin, new DeadLetterAdmin(inbox.deadLetters, clock), republisher(context, router!))
       },
       collect: (sink) => {
         statistics.collect(sink)

@@ -1,7 +1,12 @@
 import { route } from '../../api/define-route.ts'
 import { field, list, object, optional } from '../../api/schema.ts'
 import { includesRole, PAYLOAD_ROLE } from '../../rpc/access/api-roles.ts'
+import type { DeadLetterAdmin } from '../dead-letters/admin.ts'
+import type { Republisher } from '../dead-letters/republish.ts'
+import { deadLetterRoutes } from '../dead-letters/routes.ts'
+import { quote } from '../messages/dto.ts'
 import type { RuleAdmin } from './admin.ts'
+import { deadLetterKey } from './dead-letters.ts'
 import {
   IF_VERSION,
   PLACEMENT,
@@ -19,7 +24,7 @@ const LIST_BYTES_MAX = 256 * 1024
 /** Fits a draft and two payloads of the largest size that a rule reads, in base64. */
 const TEST_BYTES_MAX = 1024 * 1024
 
-export function ruleRoutes(admin: RuleAdmin) {
+export function ruleRoutes(admin: RuleAdmin, deadLetters: DeadLetterAdmin, republish: Republisher) {
   const tag = 'rules'
   const requires = { gate: 'rules', problem: 'Cannot store rules yet' } as const
   return [
@@ -72,6 +77,16 @@ export function ruleRoutes(admin: RuleAdmin) {
       query: { version: IF_VERSION },
       result: SAVED,
       handle: ({ params, query }) => admin.delete(params.tenant, params.name, query.version),
+    }),
+    ...deadLetterRoutes('/tenants/{tenant}/rules/{name}/dead-letters', {
+      tag,
+      what: 'the messages for which a rule has failed',
+      admin: deadLetters,
+      find: ({ tenant, name }) => ({
+        key: deadLetterKey(tenant, name),
+        label: `rule ${quote(name)}`,
+        redeliver: (letter) => republish(tenant, letter),
+      }),
     }),
     route('POST /tenants/{tenant}/rule-tests', {
       role: 'publish',

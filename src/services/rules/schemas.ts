@@ -114,6 +114,7 @@ const MESSAGE = {
 export const TEST_RESULT = object({
   outcome: choice(['passed', 'dropped', 'setAside', 'refused']),
   reason: orNull('string', 'The reason string of a refusal.'),
+  isDeadLetter: field('boolean', 'True if a rule has failed, and the message would be kept as a dead letter.'),
   message: nullable(object(MESSAGE), 'The message as it would be published.'),
   outputs: list(object({ rule: TEXT, ...MESSAGE })),
   steps: list(

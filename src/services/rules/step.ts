@@ -15,8 +15,10 @@ import type {
   RuleSet,
   RuleWarning,
 } from '../../rules/contract.ts'
+import { mayBeDeadLetter } from '../../rules/contract.ts'
 import { isBuiltInName } from '../../rules/sparkplug.ts'
 import type { ChangeFilter } from './change-filter.ts'
+import { type DeadLetterStore, deadLetterWriter, describeFailure, outputName } from './dead-letters.ts'
 import type { Candidate } from './held-message.ts'
 
 const NO_OUTPUTS: readonly Output[] = []
@@ -27,6 +29,8 @@ const RETAINED = 2
 /** The rules of one tenant. */
 export interface RunningRules {
   readonly set: RuleSet
+  /** For each rule of `set`: why it does not run as written, or null. */
+  readonly listed: readonly { broken: string | null }[]
   /** Identifies this state of the stored rules on every node. It differs even after an edit that restores an earlier one. */
   readonly version: string
   /** Records when a rule failed, and the topic that was sent. */
@@ -41,6 +45,7 @@ export function ruleHost(router: Pick<Router, 'topics'>, tenant: TenantId): Rule
 /** The circumstances of the message that is being evaluated. Each is computed only if a rule reads it. */
 class Circumstances implements RuleContext {
   user = ''
+  lacksDeadLetters = false
   readonly #clock: Clock
 
   constructor(clock: Clock) {
@@ -57,9 +62,16 @@ export class RulesStep implements RulesRow {
   readonly #clock: Clock
   readonly #current: Circumstances
   readonly #changes: ChangeFilter
+  readonly #deadLetters: DeadLetterStore
 
   /** @param rulesOf returns null for a tenant without rules. Call `Topics.invalidate` when its results change. */
-  constructor(rulesOf: (tenant: TenantId) => RunningRules | null, changes: ChangeFilter, clock: Clock) {
+  constructor(
+    rulesOf: (tenant: TenantId) => RunningRules | null,
+    changes: ChangeFilter,
+    deadLetters: DeadLetterStore,
+    clock: Clock,
+  ) {
+    this.#deadLetters = deadLetters
     this.#changes = changes
     this.#rulesOf = rulesOf
     this.#clock = clock
@@ -70,22 +82,33 @@ export class RulesStep implements RulesRow {
     return this.#rulesOf(tenant)?.set.matches(topic) ?? false
   }
 
-  apply(tenant: TenantId, input: Message, { user = '' }: PublishContext, check: MessageCheck): Ruling {
+  apply(tenant: TenantId, input: Message, context: PublishContext, check: MessageCheck): Ruling {
     const rules = this.#rulesOf(tenant)!
     const current = this.#current
-    current.user = user
+    current.user = context.user ?? ''
+    current.lacksDeadLetters = context.isOnlyRetained === true || !this.#deadLetters.isEnabled
     const result = rules.set.evaluate(input, current)
     for (const failure of result.failures) rules.failed(failure, input.topic)
     for (const { ruleIndex, warning } of result.warnings) rules.warned(ruleIndex, warning, input.topic)
     const { verdict } = result
+    if (result.reason !== null)
+      return this.#refuse(tenant, input, context, result.reason, result.deadLetter ?? brokenRule(rules, result))
     const message = verdict === 'pass' || verdict === 'set-aside' ? result.message : null
     const problem = message === null || message === input ? null : check(tenant, message, false)
-    const refusal = problem === null ? result.reason : this.#blame(rules, input, result, problem)
-    if (refusal !== null) return { message: null, outputs: NO_OUTPUTS, refusal, hold: null }
-    if (result.outputs.length + result.comparisons.length === 0)
-      return { message, outputs: NO_OUTPUTS, refusal, hold: null }
+    if (problem !== null) {
+      const blamed = this.#blame(rules, input, result, problem)
+      return this.#refuse(tenant, input, context, refusalBy(blamed), blamed)
+    }
+    let failure = result.deadLetter
+    if (result.outputs.length + result.comparisons.length === 0 && failure === null)
+      return { message, outputs: NO_OUTPUTS, refusal: null, hold: null }
     const outputs: Output[] = []
+    const delivered = context.retried && new Set(context.retried.outputs)
     for (const made of result.outputs) {
+      if (delivered?.has(outputName(made))) {
+        uncount(rules.set, made)
+        continue
+      }
       const output = new CountedOutput(rules, made, input.topic)
       const why = check(tenant, output.message, output.isBuiltIn)
       if (why === null) {
@@ -96,17 +119,40 @@ export class RulesStep implements RulesRow {
       const counters = rules.set.counters[made.ruleIndex]!
       uncount(rules.set, made)
       // The rule drops the message in favour of this output, so acknowledging it would lose both.
-      if (verdict === 'drop' && made.rule === result.rule) {
-        counters.dropped--
-        counters.refused++
-        return { message: null, outputs: NO_OUTPUTS, refusal: refusalBy(made.rule, why.why), hold: null }
-      }
+      if (verdict !== 'drop' || made.rule !== result.rule || failure !== null) continue
+      counters.dropped--
+      failure = counters.lastError!
+      if (this.#mayBeDeadLetter(input)) continue
+      counters.refused++
+      return this.#refuse(tenant, input, context, refusalBy(failure), failure)
     }
+    // A dead letter whose retry achieves nothing stays as it is.
+    if (failure !== null && delivered !== undefined && outputs.length === 0)
+      return this.#refuse(tenant, input, context, '', failure)
+    const storeDeadLetter = failure ? deadLetterWriter(this.#deadLetters, tenant, context, failure, outputs) : undefined
     // After a change of the rules, outputs without `changed` must not overtake those that are still held.
     if (result.comparisons.length === 0 && !this.#changes.isHolding(tenant, input))
-      return { message, outputs, refusal, hold: null }
+      return { message, outputs, refusal: null, hold: null, storeDeadLetter }
     const candidates = candidatesOf(tenant, rules, result, outputs, this.#changes.epoch)
-    return { message, outputs, refusal, hold: this.#holder(tenant, candidates) }
+    return { message, outputs, refusal: null, hold: this.#holder(tenant, candidates), storeDeadLetter }
+  }
+
+  /** @param failure null if the message does not meet a `require` */
+  #refuse(
+    tenant: TenantId,
+    input: Message,
+    context: PublishContext,
+    refusal: string,
+    failure: RuleFailure | null,
+  ): Ruling {
+    const ruling: Ruling = { message: null, outputs: NO_OUTPUTS, refusal, hold: null }
+    if (failure === null || !this.#mayBeDeadLetter(input)) return ruling
+    if (context.retried !== undefined) return { ...ruling, refusal: describeFailure(failure, failure.redacted) }
+    return { ...ruling, storeDeadLetter: deadLetterWriter(this.#deadLetters, tenant, context, failure, NO_OUTPUTS) }
+  }
+
+  #mayBeDeadLetter(input: Message): boolean {
+    return mayBeDeadLetter(input, this.#current)
   }
 
   /** This is a separate method, so that {@link apply} allocates no closure context. */
@@ -135,12 +181,12 @@ export class RulesStep implements RulesRow {
   }
 
   /**
-   * Counts a changed message that the tenant may not publish against the rule that caused it, and returns the reason
-   * for refusing it. That is the first rule to set RETAIN if RETAIN is the problem, and otherwise the last to change it.
+   * Counts a changed message that the tenant may not publish against the rule that caused it, and returns that
+   * failure. The rule is the first to set RETAIN if RETAIN is the problem, and otherwise the last to change it.
    */
-  #blame(rules: RunningRules, input: Message, result: RuleResult, { field, why }: Problem): string {
+  #blame(rules: RunningRules, input: Message, result: RuleResult, { field, why }: Problem): RuleFailure {
     const { steps } = this.#trace(rules.set, input, this.#current.user)
-    const { counters, definitions } = rules.set
+    const { counters } = rules.set
     const found =
       field === 'retain'
         ? steps.findIndex(({ message }) => message?.retain === true)
@@ -155,7 +201,7 @@ export class RulesStep implements RulesRow {
     )
     counters[index]!.refused++
     for (const output of result.outputs) uncount(rules.set, output)
-    return refusalBy(definitions[index]!.name, why)
+    return counters[index]!.lastError!
   }
 }
 
@@ -230,8 +276,15 @@ function countMoved(counters: RuleSet['counters'], ruleIndexes: readonly number[
   }
 }
 
-function refusalBy(rule: string, why: string): string {
-  return `Rule "${rule}" refused the message: ${why}`
+function refusalBy({ rule, redacted }: RuleFailure): string {
+  return `Rule "${rule}" refused the message: ${redacted}`
+}
+
+/** Returns a failure if the message was refused by the stand-in of a broken rule. */
+function brokenRule({ set, listed }: RunningRules, { rule }: RuleResult): RuleFailure | null {
+  const ruleIndex = set.definitions.findIndex(({ name }) => name === rule)
+  const why = listed[ruleIndex]?.broken ?? null
+  return why === null ? null : { rule: rule!, ruleIndex, field: '', position: null, message: why, redacted: why }
 }
 
 /** @param why has no text from the message */

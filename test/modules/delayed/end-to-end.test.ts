@@ -154,7 +154,7 @@ test('a backup moves pending messages to another broker, and a second restore ad
   deepStrictEqual(await recordsOf([Buffer.from(await copy.arrayBuffer())]), await recordsOf([readFileSync(file)]))
 })
 
-test('a restore leaves out overdue messages, unless it is asked to publish them', async () => {
+test('a restore keeps overdue messages as dead letters, unless it is asked to publish them', async () => {
   const [{ client, received }, target] = await Promise.all([connect('overdue'), connect('overdue', 5, second)])
   // Repeat this if the message was published before the backup could read it.
   const records = await until(async () => {
@@ -167,8 +167,39 @@ test('a restore leaves out overdue messages, unless it is asked to publish them'
   await until(() => expect(received).not.toEqual([]))
   const file = join(directory, 'overdue.backup')
   writeFileSync(file, await bytesOf(records, { ...HEADER, id: 'overdue' }))
-  expect(await cli(['restore', file], second)).toMatch(/^delayed messages +0 +0 +0 +0 +1$.*--publish-overdue/ms)
+  const deadLetters = (...args: string[]) => cli(['delayed', 'dead-letters', ...args, '--tenant', 'overdue'], second)
+  const listed = async () => JSON.parse(await deadLetters('list', '--json')).deadLetters
+  await cli(['restore', file, '--dry-run'], second)
+  expect(await listed()).toEqual([])
+  expect(await cli(['restore', file], second)).toMatch(/^delayed messages +0 +0 +0 +0 +1$.*dead-letters retry/ms)
+  await cli(['restore', file], second)
+  expect(await listed()).toMatchObject([{ reason: 'overdue', message: { topic: 'alarm', payload: 'ring', qos: 2 } }])
   expect(target.received).toEqual([])
+  await deadLetters('retry', '--all')
+  await until(() => expect(target.received.splice(0)).toMatchObject([{ topic: 'alarm', qos: 2 }]))
+  expect(await listed()).toEqual([])
   expect(await cli(['restore', file, '--publish-overdue'], second)).toMatch(/^delayed messages +1 /m)
   await until(() => expect(target.received).toMatchObject([{ topic: 'alarm', qos: 2 }]))
+})
+
+test('a message whose topic has become reserved is a dead letter', async () => {
+  const { client } = await connect('reserved')
+  const deadLetters = (...args: string[]) => cli(['delayed', 'dead-letters', ...args, '--tenant', 'reserved'])
+  const listed = async () => JSON.parse(await deadLetters('list', '--json')).deadLetters
+  const reserve = (sparkplugAware: boolean) =>
+    fetch(`${broker.addresses.api}/api/v1/tenants/reserved/settings`, {
+      method: 'PUT',
+      headers: { authorization: `Bearer ${ADMIN}`, 'content-type': 'application/json' },
+      body: JSON.stringify({ settings: { sparkplugAware } }),
+    })
+  // Repeat this if the message was due before the setting had changed.
+  await until(async () => {
+    await reserve(false)
+    await client.publishAsync('$delayed/1/$sparkplug/certificates/a', 'x', { qos: 1 })
+    await reserve(true)
+    await until(async () => expect((await list('reserved')).messages).toEqual([]))
+    expect(await listed()).toMatchObject([{ reason: 'unpublishable' }])
+  })
+  await deadLetters('delete', '1')
+  expect(await listed()).toEqual([])
 })

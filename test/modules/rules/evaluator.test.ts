@@ -78,7 +78,7 @@ describe('failures', () => {
   test.each([
     [{ when: 'payload.x', drop: true }, 'pass', 'when', 1],
     [{ changed: 'payload.x', publish: { topic: 'o' } }, 'pass', 'changed', 1],
-    [{ publish: { topic: 'o/{payload.x}' }, drop: true }, 'pass', 'publish.topic', 1],
+    [{ publish: { topic: 'o/{payload.x}' }, drop: true }, 'drop', 'publish.topic', 1],
     [{ require: 'payload.x' }, 'refuse', 'require', 0],
     [{ require: 'payload.x', otherwise: { topic: 'bad' } }, 'set-aside', 'require', 1],
     [{ require: 'false', otherwise: { topic: '{payload.x}' } }, 'refuse', 'otherwise.topic', 0],
@@ -90,6 +90,28 @@ describe('failures', () => {
     expect(result.outputs).toHaveLength(outputs)
     expect(rules.counters).toMatchObject([{ published: outputs }, { errors: 1, lastError: result.failures[0] }])
     if (verdict === 'refuse') expect(result.reason).toContain('"r1"')
+  })
+
+  test.each([
+    [{ set: { payload: 'payload.x' } }, '{}', true],
+    [{ require: 'false', otherwise: { topic: '{payload.x}' } }, '{}', true],
+    [{ publish: { topic: '{payload.x}' }, drop: true }, '{}', true],
+    [{ forEach: 'payload.x', publish: { topic: 'o' }, drop: true }, '{}', true],
+    [{ require: 'size(text) > 0' }, 'x'.repeat(RULE_LIMITS.payloadBytes + 1), true],
+    [{ require: 'payload.x' }, '{}', false],
+    [{ publish: { topic: '{payload.x}' } }, '{}', false],
+    [{ when: 'payload.x', drop: true }, '{}', false],
+    [{ drop: true }, '{}', false],
+  ])('only a failed rule that would consume the message makes it a dead letter: %j', (rule, payload, isKept) => {
+    const { deadLetter, failures } = run([rule], messageOf('t', payload))
+    expect(deadLetter).toBe(isKept ? failures[0] : null)
+    expect(run([rule], messageOf('t', payload, { qos: 0 })).deadLetter).toBeNull()
+  })
+
+  test('a message that cannot be a dead letter goes on instead of being dropped', () => {
+    const rules = rulesOf({ publish: { topic: '{payload.x}' }, drop: true })
+    expect(rules.evaluate(messageOf('t', '{}', { qos: 0 }), CONTEXT).verdict).toBe('pass')
+    expect(rules.evaluate(messageOf('t', '{}'), { ...CONTEXT, lacksDeadLetters: true }).verdict).toBe('pass')
   })
 
   test.each([
@@ -170,12 +192,25 @@ describe('forEach', () => {
     expect(result).toMatchObject({ verdict: 'drop', outputs: [{ item: 0 }, { item: 1, ruleIndex: 0 }] })
   })
 
-  test('publishes all items or none', () => {
-    expect(run([split], messageOf('t', '[{"id":"a"},{}]')).outputs).toEqual([])
+  test('publishes the good items of a list, and reports the first bad one', () => {
+    const result = run([split], messageOf('t', '[{"id":"a"},{},{"id":"c"},7]'))
+    expect(outputsOf(result)).toEqual(['o/a/0 {"id":"a"}', 'o/c/2 {"id":"c"}'])
+    expect(result.failures).toMatchObject([{ field: 'publish.topic', message: 'item 1 and 1 more: no such field: id' }])
+  })
+
+  test('copies and extends each of 1,000 items of 180 bytes within the limits', () => {
+    const values = { temperature: 21.5, humidity: 48.25, pressure: 1013.2, battery: 3.61, rssi: -71 }
+    const item = { id: 'sensor-0123456789', at: '2027-01-09T20:00:00.000Z', site: 'berlin/hall-7', unit: 'C', values }
+    const publish = { topic: 'sensors/{topic}/{item.id}', payload: "merge(item, {'gateway': clientId})" }
+    const result = run([{ forEach: 'payload', publish }], messageOf('t', JSON.stringify(Array(1_000).fill(item))))
+    expect([result.failures, result.outputs.length]).toEqual([[], 1_000])
+  })
+
+  test('publishes no item above the limit on outputs', () => {
     const list = (length: number) => messageOf('t', JSON.stringify(Array(length).fill({ id: 1 })))
     expect(run([split], list(RULE_LIMITS.outputsPerMessage)).outputs).toHaveLength(RULE_LIMITS.outputsPerMessage)
     expect(run([split], list(RULE_LIMITS.outputsPerMessage + 1))).toMatchObject({ outputs: [], failures: [{}] })
-    expect(run([split, split], list(200))).toMatchObject({ outputs: { length: 200 }, failures: [{ rule: 'r1' }] })
+    expect(run([split, split], list(1_100))).toMatchObject({ outputs: { length: 1_100 }, failures: [{ rule: 'r1' }] })
   })
 
   test('a large message can be copied four times, but not without bound', () => {
@@ -250,7 +285,7 @@ describe('the budget', () => {
   })
 
   test('a payload that is too expensive to parse leaves the rest for other rules', () => {
-    const dense = messageOf('t', JSON.stringify(Array(80_000).fill({})))
+    const dense = messageOf('t', `[${'{},'.repeat(80_000)}${'9'.repeat(20)}]`)
     expect(run([hog, { set: { topic: 'u' } }], dense)).toMatchObject({ message: { topic: 'u' }, failures: [{}] })
   })
 

@@ -14,14 +14,14 @@ function filled(brackets: string, item: (index: number) => string, bytes: number
   return `${brackets[0]}${items.join()}${brackets[1]}`
 }
 
-/** Evaluates `term` for each item in each rule. The last item fails, so the limit on outputs never ends the work. */
+/** Evaluates `term` for each item of the longest list that a rule may have. */
 function repeated(
   term: string,
   value: unknown,
   copies = 8,
   rulesMax: number = RULE_LIMITS.rulesPerTenant,
 ): [object[], Message] {
-  const payload = `size([${Array(copies).fill(term).join()}]) / (${outputsPerMessage - 1} - index)`
+  const payload = `size([${Array(copies).fill(term).join()}])`
   const rule = { forEach: 'payload.items', publish: { topic: 'o', payload } }
   const count = Math.min(rulesMax, Math.floor(60_000 / (payload.length + 150)))
   const json = typeof value === 'function' ? value() : JSON.stringify(value)
@@ -79,7 +79,7 @@ export const WORST_CASES: Readonly<Record<string, () => [rules: object[], messag
   'large patterns': () => repeated("payload.v.test('[ab]{0,150}[ab]{150}[0-9]')", noise, 1, 8),
   'small patterns': () => repeated("payload.v.test('[^0]*[0-9]')", 'ā'.repeat(40_000), 1),
   templates: () => [
-    Array(20).fill({ forEach: 'payload.items', publish: { topic: 'o/{payload.v}/{1 / (255 - index)}' } }),
+    Array(20).fill({ forEach: 'payload.items', publish: { topic: 'o/{payload.v}/{index}' } }),
     messageOf('t', JSON.stringify({ items: ITEMS, v: '\u0001'.repeat(1_000) })),
   ],
   stamping: () => [

@@ -40,7 +40,8 @@ export function DeadLetters({ tenant, name = '', ...props }: Props): VNode {
   const path = props.path as TypedPath
   const params = { tenant, name }
   const owner = { path, params }
-  const { after } = useRoute().query
+  // The page may have another list.
+  const { deadLettersAfter: after } = useRoute().query
   const payload = can('GET /tenants/{tenant}/retained/message')
   const mayEdit = can(`POST ${path}/retry`)
   const page = usePoll(`GET ${path}`, { params, query: { limit: 25, payload, after } }, { keep: true })
@@ -113,7 +114,9 @@ export function DeadLetters({ tenant, name = '', ...props }: Props): VNode {
               columns={columns}
               empty={empty}
             />
-            <Pager next={next}>{total > 0 && `${plural(total, 'dead letter')} in total`}</Pager>
+            <Pager next={next} param="deadLettersAfter">
+              {total > 0 && `${plural(total, 'dead letter')} in total`}
+            </Pager>
           </>
         )}
       </Loaded>

@@ -19,6 +19,7 @@ import {
   toast,
   visible,
 } from '../../ui/index.ts'
+import { DeadLetters } from '../dead-letters/dead-letters.tsx'
 import { MessageView } from '../topics/payload.tsx'
 
 type Pending = Result<'GET /tenants/{tenant}/delayed/{id}'>
@@ -28,8 +29,21 @@ const CANCEL_PAGE_SIZE = 500
 /** Maximum requests for one page. A response is empty if none of the messages that it examined matches. */
 const REQUESTS_MAX = 10
 
-/** The tenant's pending delayed messages. */
+/** The tenant's pending delayed messages, and its dead letters among them. */
 export function Delayed(): VNode {
+  return (
+    <>
+      <PendingList />
+      <DeadLetters
+        path="/tenants/{tenant}/delayed-dead-letters"
+        tenant={useTenant()}
+        description="Messages that fell due between a backup and its restore, or could not be published. A retry publishes them now."
+      />
+    </>
+  )
+}
+
+function PendingList(): VNode {
   const tenant = useTenant()
   const { filter: typed = '', after = '' } = useRoute().query
   const filter = typed || '#'

@@ -17,6 +17,7 @@ import {
   Text,
   toast,
 } from '../../ui/index.ts'
+import { DeadLetters } from '../dead-letters/dead-letters.tsx'
 import { Help, RuleFields } from './fields.tsx'
 import { draftOf, type Entry, type Rule, type RuleList, ruleOf, STARTERS } from './rule.ts'
 import { Definition, effectsOf, LastError, LastWarning, Marks, Warnings } from './summary.tsx'
@@ -27,11 +28,20 @@ const MISTAKE = /^Rule (?:"([^"]*)"|\d+)(?:, (.+?)(?:, position (\d+))?)?: /
 
 /** The page of the rule `name`, or of a new rule if `name` is null. */
 export function RulePage({ name, list }: { name: string | null; list: Resource<RuleList> }): VNode {
+  const tenant = useTenant()
   const entry = list.data?.rules.find(({ rule }) => rule.name === name)
   const title = name === null ? 'New rule' : <Text value={name} />
   return (
     <Page title={title} back={{ href: href(['rules']), label: 'Rules' }} actions={entry && <Marks entry={entry} />}>
       <Loaded resource={list}>{(data) => <Content name={name} entry={entry} list={data} />}</Loaded>
+      {name !== null && (
+        <DeadLetters
+          path="/tenants/{tenant}/rules/{name}/dead-letters"
+          tenant={tenant}
+          name={name}
+          description="Messages for which this rule has failed. A retry runs the current rules again, and skips the outputs that were published."
+        />
+      )}
     </Page>
   )
 }

@@ -32,12 +32,13 @@ const RESULTS: Readonly<Record<Step['result'], [Tone, string]>> = {
 }
 
 export function TraceView({ name, trace }: { name: string; trace: Trace }): VNode {
-  const { outcome, reason, message, outputs, steps } = trace
+  const { outcome, reason, isDeadLetter, message, outputs, steps } = trace
   const [tone, title] = OUTCOMES[outcome]
   return (
     <>
       <Notice tone={tone} title={title}>
         {reason !== null && <Text value={reason} max={1000} />}
+        {isDeadLetter && ' It is kept as a dead letter. '}
         {outputs.length > 0 && `The rules publish ${plural(outputs.length, 'more message')}.`}
       </Notice>
       <h3>Steps</h3>

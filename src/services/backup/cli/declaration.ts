@@ -75,7 +75,7 @@ export function declareRestore(program: Command) {
     .option('--start-connectors', 'run the connectors that were running, instead of restoring them paused')
     .option(
       '--publish-overdue',
-      'publish overdue delayed messages instead of leaving them out; a second run repeats them',
+      'publish overdue delayed messages instead of keeping them as dead letters; a second run repeats them',
     )
     .option('--keep-serving', "do not refuse the clients of the backup's tenants meanwhile; they can miss messages")
     .option('--cancel', 'give up unfinished restores and the wait of node.awaitRestore, and admit clients')

@@ -29,7 +29,7 @@ export interface RestoreOptions {
   redirectBacklog?: readonly string[] | undefined
   /** If true, the backup's user of the same name replaces the configured first user, unless that has been changed. */
   replaceFirstUser?: boolean | undefined
-  /** If true, overdue delayed messages are restored, and so published immediately. Otherwise they count as expired. */
+  /** If true, overdue delayed messages are restored, and so published immediately. Otherwise they are dead letters, and count as expired. */
   publishOverdue?: boolean | undefined
 }
 

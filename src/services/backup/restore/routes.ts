@@ -61,7 +61,7 @@ export function restoreRoute(
         'string',
         "Connectors, as TENANT/NAME and separated by commas, that keep their definition in the cluster and get the backup's backlog.",
       ),
-      publishOverdue: flag('Publish overdue delayed messages, instead of counting them as expired.'),
+      publishOverdue: flag('Publish overdue delayed messages, instead of keeping them as dead letters.'),
       replaceFirstUser: flag('Overwrite the configured first user if it is unchanged, without counting a conflict.'),
     },
     body: 'bytes',

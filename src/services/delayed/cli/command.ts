@@ -7,6 +7,7 @@ import { show } from '../../../cli/output.ts'
 import { apiList, apiPages } from '../../../cli/pages.ts'
 import { formatAge, formatBytes, formatPayload, formatTable, payloadOf } from '../../../cli/table.ts'
 import { topCommand } from '../../../cli/top-commands.ts'
+import { addDeadLetters } from '../../dead-letters/cli/dead-letters.ts'
 
 type Pending = Result<'GET /tenants/{tenant}/delayed'>['messages'][number]
 type Usage = Result<'GET /tenants/{tenant}/delayed-usage'>
@@ -37,6 +38,12 @@ export function addDelayed(program: Command, finish: Finish) {
     .option('-t, --topic <filter>', "cancel all messages for this topic, or for a filter such as 'a/#'")
     .addHelpText('after', examples('flockmq delayed cancel ID', "flockmq delayed cancel --topic 'lamps/#'"))
   cancelCommand.action(async (id, flags) => finish(await cancel(id, flags)))
+  addDeadLetters(command, finish, {
+    path: '/tenants/{tenant}/delayed-dead-letters',
+    noun: 'delayed publishing',
+    what: 'the messages that were not published when they were due',
+    help: { tenant: 'tenant of the messages' },
+  })
   return { list: listCommand, cancel: cancelCommand }
 }
 

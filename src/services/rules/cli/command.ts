@@ -6,6 +6,7 @@ import { EXIT } from '../../../cli/exit.ts'
 import { show, type WatchFlags, watch } from '../../../cli/output.ts'
 import { confirmLoss } from '../../../cli/prompt.ts'
 import { formatLine } from '../../../cli/table.ts'
+import { addDeadLetters } from '../../dead-letters/cli/dead-letters.ts'
 import { declareRules, type Flags } from './declaration.ts'
 import { exportRules } from './export.ts'
 import { fetchRule, fetchRules, storedRules, warnOfUnreachable } from './stored.ts'
@@ -27,6 +28,13 @@ export function addRules(program: Command, finish: Finish): void {
   commands.test.action(async (_flags, own) => {
     const { testRules } = await import('./test.ts')
     finish(await testRules(withTenantChoice(own)))
+  })
+  addDeadLetters(commands.list.parent!, finish, {
+    path: '/tenants/{tenant}/rules/{name}/dead-letters',
+    noun: 'rule',
+    what: 'the messages for which a rule has failed',
+    help: { tenant: 'tenant of the rule', name: 'rule name' },
+    example: 'split',
   })
 }
 

@@ -20,12 +20,15 @@ const RESULTS: Record<StepOutcome, string> = {
   'not-reached': 'not reached',
 }
 
-export function formatTrace(sample: Sample, { outcome, reason, message, outputs, steps }: TestResult): string {
+export function formatTrace(sample: Sample, result: TestResult): string {
+  const { outcome, reason, isDeadLetter, message, outputs, steps } = result
   const { topic, payload = '', encoding = 'text', retain = false, expirySeconds = null, userProperties = [] } = sample
   let current: ShownMessage = { topic, payload, encoding, retain, expirySeconds, userProperties: [...userProperties] }
   const lines = steps.length === 0 ? ['There are no rules.'] : []
   for (const step of steps) {
-    lines.push(`${step.rule}: ${RESULTS[step.result]}`, ...detailsOf(step, current).map((line) => `  ${line}`))
+    const isPartial = step.result === 'failed' && step.outputs.length > 0
+    const title = isPartial ? 'matched, but some items failed' : RESULTS[step.result]
+    lines.push(`${step.rule}: ${title}`, ...detailsOf(step, current).map((line) => `  ${line}`))
     current = step.message ?? current
   }
   const summary = {
@@ -35,6 +38,7 @@ export function formatTrace(sample: Sample, { outcome, reason, message, outputs,
     refused: `refused with 0x99: ${reason}`,
   }
   lines.push('', `outcome: ${summary[outcome]}`)
+  if (isDeadLetter) lines.push('  the message is kept as a dead letter')
   if (message !== null) lines.push(`  message ${describe(message)}`)
   for (const output of outputs) lines.push(`  output  ${describe(output)}`)
   return lines.map(formatLine).join('')

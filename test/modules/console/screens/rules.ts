@@ -14,6 +14,18 @@ export function rulesTests(harness: Harness): void {
   const stored = async (tenant: string) =>
     (await cluster.api<{ rules: { rule: object }[] }>('GET', `/tenants/${tenant}/rules`)).rules.map(({ rule }) => rule)
 
+  test("lists and retries a rule's dead letters", async () => {
+    const rule = { filter: 'in', publish: { topic: 'out/{payload.id}' }, drop: true }
+    await cluster.api('PUT', '/tenants/rule-letters/rules/move', rule)
+    await cluster.api('POST', '/tenants/rule-letters/publish', { topic: 'in', payload: '{}', qos: 1 })
+    const page = await harness.open('/rules/move?tenant=rule-letters')
+    await page.getByRole('table', { name: 'Dead letters' }).getByText('no such field: id').waitFor()
+    await harness.checkAccessibility(page)
+    await cluster.api('PUT', '/tenants/rule-letters/rules/move', { ...rule, publish: { topic: 'out' } })
+    await click(page, 'Retry all')
+    await page.getByText('No dead letters').waitFor()
+  })
+
   test('creates a rule from a starting point, after a mistake and a test with a recent message', async () => {
     const publish = (topic: string, payload: string, retain = false) =>
       cluster.api('POST', '/tenants/rule-new/publish', { topic, payload, retain, qos: 1 })

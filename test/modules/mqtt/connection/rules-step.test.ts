@@ -30,8 +30,9 @@ async function start(rule: object, options: HarnessOptions = {}, isBuiltIn = fal
     epoch: () => '',
   })
   const rules = new RulesStep(
-    () => ({ set, version: '1', failed() {}, warned() {} }),
+    () => ({ set, listed: [], version: '1', failed() {}, warned() {} }),
     new ChangeFilter(memory, systemClock),
+    { isEnabled: false, add: async () => false },
     systemClock,
   )
   const harness = await new Harness({ ...options, router: { rules, ...options.router } }).start()

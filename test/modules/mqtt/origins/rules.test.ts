@@ -447,7 +447,9 @@ describe("what a rule makes obeys the tenant's settings", () => {
   test('a message is not dropped in favour of an output that is too large', async () => {
     const [, settings, publish] = CASES[1]
     const tenant = await tenantWith([{ name: 'r', filter: 'in', publish, drop: true }], settings)
-    expect(await (await connect(tenant)).publish('in', payload, { qos: 1 })).toBe(0x99)
+    expect(await (await connect(tenant)).publish('in', payload, { qos: 1 })).toBeLessThan(0x80)
+    const kept = await tenant.api('GET', '/rules/r/dead-letters?payload=true')
+    expect(kept).toMatchObject({ deadLetters: [{ message: { topic: 'in', payload } }] })
   })
 
   test('outputs count against the inbound rate', async () => {
