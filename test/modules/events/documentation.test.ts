@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import { DROP_REASONS, EVENTS } from '../../../src/events/index.ts'
+import { DROP_REASONS, type DropReason, EVENTS } from '../../../src/events/index.ts'
 import { REASON } from '../../../src/mqtt/codec/index.ts'
 import { disconnectEventReason, refusalEventReason } from '../../../src/mqtt/metrics/disconnect-reasons.ts'
 import { withGeneratedBlocks } from '../config/generated-page.ts'
@@ -104,13 +104,36 @@ function connectionReasonTable(): string {
   return markdownTable(['Reason', '`client.refused`', '`client.disconnected`'], rows)
 }
 
+/** What must have allowed the loss of an acknowledged message. A new reason does not compile without an answer. */
+const DROPS_ALLOWED_BY: Record<DropReason, string> = {
+  'slow-consumer': 'QoS 0',
+  offline: 'QoS 0',
+  'queue-full': 'a limit, a clean session or QoS 0',
+  'too-large': "the subscriber's limit",
+  expired: "the publisher's expiry",
+  'session-ended': "the session's expiry, a clean session or Clean Start, or a command",
+  'not-authorized': 'a permission or a ban',
+  unroutable: 'a clean session, or the removal of a plugin',
+  unavailable: 'QoS 0, a lower `durability`, or a plugin with `acknowledges: false`',
+  'slow-node': 'QoS 0 or a clean session',
+  'link-lost': 'QoS 0 or a clean session',
+  quota: 'a quota',
+  overload: 'QoS 0, or a plugin with `acknowledges: false`',
+  undeliverable: 'a closed feature gate',
+  loop: "a connector's rules",
+  'no-rule': "a connector's rules",
+  'invalid-topic': 'nothing: the publish is refused, which only MQTT 3.x cannot report',
+  'rule-refused': 'a rule',
+  'rule-dropped': 'a rule',
+}
+
 /** Each drop reason is described by the comment next to it in the catalogue. */
 function dropReasonTable(): string {
   const source = readFileSync(join('src', CATALOGUE), 'utf8')
   const described = [...source.matchAll(/^ {2}'([a-z-]+)', \/\/ (.+)$/gm)]
   expect(described.map(([, reason]) => reason)).toEqual([...DROP_REASONS])
   return markdownTable(
-    ['Reason', 'Meaning'],
-    described.map(([, reason, meaning]) => [codeList([reason!]), meaning!]),
+    ['Reason', 'Meaning', 'Allowed by'],
+    described.map(([, reason, meaning]) => [codeList([reason!]), meaning!, DROPS_ALLOWED_BY[reason as DropReason]]),
   )
 }

@@ -44,6 +44,29 @@ export function queuesTests(harness: Harness): void {
     await page.getByText('The queue is empty').waitFor()
   })
 
+  test('Overview names a queue that has dropped messages, a connector that does not deliver, and the largest queue', async () => {
+    const tenant = 'queues-overview'
+    await cluster.api('PUT', `/tenants/${tenant}/settings`, { settings: { queueMessagesMax: 3 } })
+    const definition = { type: 'http', url: `${cluster.nodes[0]!.api}/missing`, out: [{ filter: 'jobs/#' }] }
+    await cluster.api('POST', `/tenants/${tenant}/connectors`, { name: 'hook', definition })
+    await fill(tenant, 'billing', 'jobs/#')
+    const device = await cluster.connect('camera', { tenant })
+    await until(async () => {
+      await device.publishAsync('jobs/4', Buffer.alloc(200_000), { qos: 1 })
+      expect(await cluster.api('GET', `/tenants/${tenant}/queues/billing`)).toMatchObject({ overflowed: true })
+    })
+    const page = await harness.open('/', { token: await cluster.createToken('queue-watcher', 'read', tenant) })
+    await page.getByText('Dropped messages', { exact: true }).first().waitFor()
+    await page.getByRole('link', { name: 'hook' }).waitFor()
+    await page.getByRole('row', { name: /^billing \d/ }).waitFor()
+    await harness.checkAccessibility(page)
+    await page.getByRole('link', { name: 'billing' }).first().click()
+    await page.getByText(/This queue has dropped \d+ message/).waitFor()
+    await page.getByText('Session expires').waitFor()
+    await cluster.api('DELETE', `/tenants/${tenant}/connectors/hook?force=true`)
+    await device.endAsync()
+  })
+
   test("the commands work on any node, within the token's role and tenant, and are audited", async () => {
     const tenant = 'queues-cli'
     await fill(tenant, 'billing', 'jobs/#')
