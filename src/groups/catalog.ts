@@ -5,7 +5,7 @@ import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import { ConfiguredDefinitions, type PeerConfigurations } from '../kv/catalog/configured.ts'
 import { CatalogCopy } from '../kv/catalog/copy.ts'
 import { ChangeFinisher } from '../kv/catalog/finisher.ts'
-import { keyOf } from '../kv/catalog/kind.ts'
+import { formerDefaultsIn, keyOf } from '../kv/catalog/kind.ts'
 import { type MetaAccess, MetaSettings } from '../kv/controller/meta-settings.ts'
 import type { TenantId } from '../model/ids.ts'
 import { type ChangeParts, GroupChanges } from './changes.ts'
@@ -112,6 +112,12 @@ export class GroupCatalog implements GroupAdmin {
 
   update(tenant: TenantId, name: string, input: unknown): Promise<DeclaredGroup> {
     return this.#store(tenant, name, input, (stored) => stored ?? notFound(tenant, name))
+  }
+
+  /** Returns a backup's group with today's defaults in place of the former ones, as an upgrade would leave it. */
+  upgraded(record: GroupRecord): GroupRecord {
+    if (!this.#copy.liftsLimits) return record
+    return this.#changes.withCurrentDefaults(record, formerDefaultsIn(GROUP_KIND, record))
   }
 
   /** Creates or updates a group from a backup. */

@@ -66,7 +66,7 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
   }
 
   /** A limit is only ever raised, because the tenant's may have been lowered since the group was created. */
-  protected override withCurrentDefaults(record: GroupRecord, fields: readonly string[]): GroupRecord {
+  override withCurrentDefaults(record: GroupRecord, fields: readonly string[]): GroupRecord {
     const inherited = this.inheritedBy(record)
     const next = { ...record }
     for (const limit of ['messagesMax', 'bytesMax'] as const)

@@ -27,6 +27,8 @@ export interface Stream extends StreamDefinition {
   state: 'starting' | 'recording' | 'restoring'
   /** The nodes whose configuration file has this stream. Only a stream without any can be changed by the API. */
   declaredBy: readonly NodeId[]
+  /** See `CatalogEntry`. */
+  areLimitsChosen?: true | undefined
   /** Identifies the backup from which the stream was restored, and the stream in that backup. */
   restoredFrom?: string
 }

@@ -229,6 +229,8 @@ describe.each(CASES)('the %s of release %s', (kind, release, engine) => {
   test.runIf(hasStreams(release))(
     'a stream keeps its messages and the position of its reader, and records',
     async () => {
+      const stream = () => node.call('GET', '/tenants/default/streams/history')
+      await until(async () => expect(await stream()).toMatchObject({ retentionBytes: 2 ** 50 }))
       await publisher.publish('history/a', 'new')
       const replay = await Client.connect(node.mqttPort, 'replay', { clean: true })
       const all = consume(replay)
@@ -302,6 +304,8 @@ describe.each(CASES)('the %s of release %s', (kind, release, engine) => {
     'a declared group keeps its settings, its jobs and its dead letter',
     async () => {
       expect(await node.call('GET', PACKERS.route)).toMatchObject({ orderKey: 'topic', attemptsMax: 3, window: 1 })
+      const lossless = { messagesMax: 0, bytesMax: 0, dropPolicy: 'refuse', state: 'collecting' }
+      await until(async () => expect(await node.call('GET', PACKERS.route)).toMatchObject(lossless))
       expect(await deadLettersOf(node)).toMatchObject([{ reason: 'rejected', message: { payload: PARCELS.rejected } }])
       const worker = await Client.connect(node.mqttPort, 'third', DEPOT_USER)
       const jobs = consume(worker)

@@ -73,7 +73,7 @@ function* recordsOf(tenant: TenantId, history: History): Generator<BackupRecord>
   for (const { topic } of history.messages()) nextOffsets[partitionOf(topic, partitions)]!++
   const retentionBytes = NO_SIZE_LIMIT
   const id = randomBytes(6).toString('hex')
-  yield { type: 'stream', tenant, name, id, filters, retentionMs, retentionBytes, nextOffsets }
+  yield { type: 'stream', tenant, name, id, filters, retentionMs, retentionBytes, nextOffsets, areLimitsChosen: null }
   for (let partition = 0; partition < partitions; partition++) {
     let offset = 0
     for (const { timeMs, topic, payload, clientId = 'device' } of history.messages()) {

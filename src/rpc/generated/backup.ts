@@ -293,6 +293,11 @@ export interface Stream {
   retentionBytes: number
   /** One for each partition: the offset at which the backup of the partition ends, exclusive. */
   nextOffsets: readonly number[]
+  /**
+   * Set if a `retention_bytes` of 10 GiB was chosen. Otherwise it is the default of releases up to 0.8.0, and a restore
+   * removes it (feature gate `lifted-limits`).
+   */
+  areLimitsChosen: boolean | null
 }
 
 /** A message that the preceding Stream has recorded. */

@@ -73,7 +73,7 @@ async function restoreGroup(
   record: DeclaredGroupRecord,
 ): Promise<void> {
   const { tenant, name } = record
-  const group = decode(record.value)!
+  const group = groups.upgraded(decode(record.value)!)
   const stored = await groups.get(tenant, name).catch(nullIfNotFound)
   if (stored !== null && stored.filter !== group.filter) return report.add(record, 'skipped', 'its filter differs')
   const outcome = outcomeOf(group, stored, options.replace)

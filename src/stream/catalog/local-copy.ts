@@ -25,7 +25,7 @@ export class LocalCopy extends CatalogCopy<CatalogRecord> {
     return this.#byId.get(id)
   }
 
-  streamOf({ removedFilters: _, areLimitsChosen: __, ...stream }: CatalogRecord): Stream {
+  streamOf({ removedFilters: _, ...stream }: CatalogRecord): Stream {
     return { ...stream, declaredBy: this.declarers(stream) }
   }
 

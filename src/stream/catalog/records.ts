@@ -7,15 +7,16 @@
 
 import { isMapping } from '../../base/options/mapping.ts'
 import { jsonOrNull } from '../../base/text/json.ts'
-import type { CatalogEntry, CatalogKind } from '../../kv/catalog/kind.ts'
+import type { CatalogKind } from '../../kv/catalog/kind.ts'
 import type { Stream } from '../contract.ts'
+import { FORMER_SIZE_LIMIT } from '../size-limit.ts'
 
 export { keyOf } from '../../kv/catalog/kind.ts'
 
 export const STREAMS_SECTION = 'streams'
 export const TOMBSTONES_SECTION = 'streams-deleted'
 
-export interface CatalogRecord extends Stream, Pick<CatalogEntry, 'areLimitsChosen'> {
+export interface CatalogRecord extends Stream {
   /** Filters of earlier versions whose routes may still exist. Empty unless the state is `starting`. */
   removedFilters: readonly string[]
 }
@@ -28,7 +29,7 @@ export const STREAM_KIND: CatalogKind<CatalogRecord> = {
   section: STREAMS_SECTION,
   tombstones: TOMBSTONES_SECTION,
   limit: 'streamsMax',
-  formerDefaults: { retentionBytes: 10 * 1024 ** 3 },
+  formerDefaults: { retentionBytes: FORMER_SIZE_LIMIT },
   encode: encodeRecord,
   decode: decodeRecord,
 }

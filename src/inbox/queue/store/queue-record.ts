@@ -48,9 +48,9 @@ export interface QueueState {
   refusingUntilMs?: number
   /** The number of messages dropped because the queue was full. It is stored up to 2^32 - 1. */
   dropped: number
-  /** True while the connected client keeps up. See `released-grace.ts`. */
+  /** True while an earlier release reports that the connected client keeps up. See `released-grace.ts`. */
   keepsUp?: boolean
-  /** The number of queued messages that the broker was too slow to deliver. */
+  /** The number of queued messages that an earlier release has exempted from the limit. */
   excused?: number
   /** A declared group's dead letters, which `messages` and `bytes` do not include. */
   deadLetters?: number

@@ -51,7 +51,7 @@ export async function exportStreams(
   const status = await store.status(stream, { isExport: true }).catch(nullIfNotFound)
   const nextOffsets = Array.from({ length: stream.partitions }, (_, at) => status?.[at]?.nextOffset ?? 0)
   const definition = { tenant: stream.tenant, name, id, filters: [...filters], retentionMs, retentionBytes }
-  add({ type: 'stream', ...definition, nextOffsets })
+  add({ type: 'stream', ...definition, nextOffsets, areLimitsChosen: stream.areLimitsChosen ?? null })
   return encodeProgress({ key: keyOf(stream), id, offset: 0, ends: withHistory ? nextOffsets : [] })
 }
 

@@ -11,6 +11,7 @@ import {
   type StreamDefinition,
   type StreamStore,
 } from '../../../stream/index.ts'
+import { FORMER_SIZE_LIMIT, NO_SIZE_LIMIT } from '../../../stream/size-limit.ts'
 import type { BackupRecord } from '../../backup/format/index.ts'
 import type { RestoreOptions, RestoreReport } from '../../backup/restore/report.ts'
 import type { RestoreStep } from '../../backup/stage.ts'
@@ -132,8 +133,10 @@ function reportPlan(record: StreamDefinitionRecord, plan: Plan, report: RestoreR
 }
 
 function definitionOf(record: StreamDefinitionRecord): StreamDefinition {
+  const isUnset = record.retentionBytes === FORMER_SIZE_LIMIT && !record.areLimitsChosen
+  const retentionBytes = isUnset ? NO_SIZE_LIMIT : record.retentionBytes
   try {
-    return checkedStreamDefinition({ ...record, partitions: record.nextOffsets.length })
+    return checkedStreamDefinition({ ...record, retentionBytes, partitions: record.nextOffsets.length })
   } catch (error) {
     throw new BrokerError('INVALID_ARGUMENT', `Cannot restore ${STREAM.describe(record)}: ${errorMessage(error)}`)
   }

@@ -27,6 +27,7 @@ export function groupsTests(harness: Harness): void {
 
     await button('Edit').click()
     await page.getByLabel('Maximum messages').fill('2')
+    await page.getByLabel('When full').selectOption('oldest')
     await button('Save').click()
     await page.locator('.field-error', { hasText: 'would drop' }).waitFor()
     await page.getByLabel('When full').selectOption('refuse')

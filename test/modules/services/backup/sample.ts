@@ -93,6 +93,7 @@ export const STREAM: StreamDefinitionRecord = {
   retentionMs: 86_400_000,
   retentionBytes: 2 ** 30,
   nextOffsets: [0, 9],
+  areLimitsChosen: null,
 }
 
 export const STREAM_MESSAGE: StreamMessageRecord = {

@@ -62,3 +62,32 @@ test('groups without members are restored with their messages, once', async () =
     for (const name of ['a', 'b']) expect(await drain(broker, name)).toEqual(['1', '2', 'end'])
   }
 })
+
+test('a restore keeps chosen limits that equal the defaults of earlier releases', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'flockmq-group-backup-'))
+  onTestFinished(() => rmSync(directory, { recursive: true }))
+  const start = async (name: string): Promise<Broker> => {
+    const broker = await startBroker({ node: { data: join(directory, name) }, log: { level: 'error' } })
+    onTestFinished(() => broker.stop())
+    return broker
+  }
+  const [source, target] = await Promise.all([start('source'), start('target')])
+  const urlOf = (broker: Broker, path: string): string => `${broker.addresses.api}/api/v1/tenants/default/${path}`
+  const chosen = {
+    'declared-groups': { name: 'a', filter: 'a', messagesMax: 1_000_000, bytesMax: 2 ** 30, dropPolicy: 'oldest' },
+    streams: { name: 'a', filters: ['a'], retentionBytes: 10 * 2 ** 30 },
+  }
+  for (const [path, definition] of Object.entries(chosen)) {
+    const request = {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify(definition),
+    }
+    expect((await fetch(urlOf(source, path), request)).status).toBe(200)
+  }
+  const file = join(directory, 'backup')
+  await createBackup(file, { api: source.addresses.api!, history: true, timeout: 200, quiet: true })
+  await restoreTo(target, file)
+  for (const [path, definition] of Object.entries(chosen))
+    expect(await (await fetch(urlOf(target, `${path}/a`))).json()).toMatchObject(definition)
+})
