@@ -110,9 +110,9 @@ export class Probe {
     const events = join(this.#scratch, 'events.jsonl')
     const plugin = join(this.#scratch, 'events.mjs')
     writeFileSync(plugin, eventPlugin(eventTypes, events))
-    // Without this limit, the offline session would have no time of expiry to show.
-    const expiry = 'tenants.default.sessionExpirySecondsMax=604800'
-    const node = await this.#flockmq.start(this.#data, ['node.name=n1', `plugins.events=${plugin}`, expiry])
+    // Without these limits, the offline session would have no time of expiry, and no queue a limit or a fill to show.
+    const limits = ['tenants.default.sessionExpirySecondsMax=604800', 'tenants.default.queueMessagesMax=10000']
+    const node = await this.#flockmq.start(this.#data, ['node.name=n1', `plugins.events=${plugin}`, ...limits])
     await node.ready()
     await this.#populate(node)
     await this.#declaredRoutes(node)

@@ -77,6 +77,17 @@ function setUp(world = new World(lastingEngine())) {
 }
 
 describe('a session', () => {
+  test('has metrics of only the limits that it has', async () => {
+    const { put, offline, gauges, depths } = setUp()
+    const payloads = Array.from({ length: 100 }, (_, i) => String(i))
+    await put(await offline('none', UNLIMITED), payloads)
+    await put(await offline('bytes', { ...UNLIMITED, bytesMax: 1_000_000 }), payloads)
+    await put(await offline('messages', { ...UNLIMITED, messagesMax: 400 }), payloads)
+    expect(depths()).toEqual({ none: 100, bytes: 100, messages: 100 })
+    expect(gauges('flockmq_queue_limit_messages')).toEqual({ messages: 400 })
+    expect(gauges('flockmq_queue_fill_ratio')).toEqual({ bytes: expect.any(Number), messages: 0.25 })
+  })
+
   test.each([1, 2, 4])('loses message %i under a feed, which ends, and its counts stay right', async (sequence) => {
     const { world, queues, put, damage } = setUp()
     const owner = await world.owner('a')

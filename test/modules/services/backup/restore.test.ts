@@ -197,7 +197,10 @@ describe.each(['memory', 'rocksdb'] as const)('with the engine %s', (engine) => 
 
   test('an MQTT 3 session outlasts the former default of a week, and an MQTT 5 session keeps its interval', async () => {
     const fields = { expirySeconds: 7 * 86_400, disconnectedAtMs: Date.now() - 8 * 86_400_000 }
-    const records = [...session('week-3', [], { ...fields, protocol: 4 }), ...session('week-5', [], { ...fields, protocol: 5 })]
+    const records = [
+      ...session('week-3', [], { ...fields, protocol: 4 }),
+      ...session('week-5', [], { ...fields, protocol: 5 }),
+    ]
     const { counts } = await run(await fileOf('week', records))
     expect(counts).toMatchObject({ restored: { session: 1 }, expired: { session: 1 } })
     expect(await stored()).toContainEqual(expect.objectContaining({ clientId: 'week-3', expirySeconds: 0xffff_ffff }))
