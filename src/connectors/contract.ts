@@ -15,6 +15,7 @@ import type { CivilMs } from '../base/time/civil-time.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { Gate } from '../cluster/feature-gates.ts'
 import type { DropReason } from '../events/index.ts'
+import type { DeadLetter, NewDeadLetter } from '../inbox/index.ts'
 import type { NodeId, TenantId } from '../model/ids.ts'
 import type { Message } from '../model/message.ts'
 import type { CommonOptions, DefinitionProblem, OUT_RULE_OPTIONS, TLS_OPTIONS } from './options.ts'
@@ -112,12 +113,14 @@ export interface OutboundMessage {
   /** When the broker accepted the message. Drivers report this, and never the message's `timestamp`. */
   timeMs: CivilMs
   message: Message
+  /** Set for a retained message that a bridge offers again at every connect. */
+  isResent?: true
 }
 
 /**
  * The result of a connector's attempt to send one message to the remote system.
  * - null: the remote system has acknowledged it.
- * - `rejected`: the remote system will never accept it, for the given reason.
+ * - `rejected`: it cannot be sent, or the remote system does not accept it, for the given reason.
  * - `deferred`: the caller must immediately offer it again, in the next call of `send`.
  *
  * A connector may defer messages only if it sends one batch at a time (`batchesMax` is 1). To keep their order, it must
@@ -130,13 +133,22 @@ export interface Rejection {
   rejected: string
   /** The remote system's own words, which may quote the payload. Only the dead letter carries them. */
   detail?: string
+  /**
+   * Set if the remote system has refused the message, and may be refusing all. The caller may then offer it again, as a new
+   * object with the same id. Without it, the driver knows that the message itself is at fault.
+   */
+  isRefusal?: true
 }
 
 /** Returns the result of a message from the records or rows that it became. An undefined outcome is still open. */
 export function resultOf(parts: readonly { outcome: null | Rejection | undefined }[]): SendResult {
   if (parts.length === 0) return { rejected: 'No rule of the connector matches the message any more' }
   if (parts.some(({ outcome }) => outcome === undefined)) return 'deferred'
-  return parts.find(({ outcome }) => outcome !== null)?.outcome ?? null
+  const rejection = parts.find(({ outcome }) => outcome !== null)?.outcome ?? null
+  if (!rejection?.isRefusal || parts.every(({ outcome }) => outcome !== null)) return rejection
+  // Offering the message again would repeat the parts that were accepted.
+  const { isRefusal: _, ...final } = rejection
+  return final
 }
 
 /** A message that a connector received from the remote system. Its topic is already mapped to the local topic. */
@@ -193,7 +205,7 @@ export interface OpenContext<Definition extends ConnectorDefinition = ConnectorD
    * If the promise rejects, the connection is closed. The driver must limit the number of pending calls.
    */
   receive(message: InboundMessage): Promise<void>
-  /** Like `receive`, for a message that can never be published. It becomes a dead letter with this reason. */
+  /** Like `receive`, for a message that cannot be converted. It becomes a dead letter with this reason. */
   reject(message: InboundMessage, reason: string): Promise<void>
   /** Counts a message from the remote system that is dropped on purpose, without a dead letter. */
   discard(message: Pick<Message, 'topic' | 'qos'>, reason: DropReason): void
@@ -292,6 +304,14 @@ export interface PartitionQueue {
   close(): Promise<void>
 }
 
+export interface ConnectorDeadLetter extends Pick<NewDeadLetter, 'cause' | 'detail' | 'id'> {
+  /**
+   * Decides how it is retried. `message` and `event` are outbound. FlockMQ has refused an `inbound` one. An `unconverted` one
+   * has no local form, and cannot be retried. These names are stored.
+   */
+  kind: OutboundMessage['kind'] | 'inbound' | 'unconverted'
+}
+
 export interface ConnectorQueues {
   /**
    * Creates or updates a connector's queues and the subscription routes that fill them. Resolves once the routes are in
@@ -311,10 +331,17 @@ export interface ConnectorQueues {
    */
   backlog(connector: Connector, partition: number): Promise<Backlog>
   /**
-   * Publishes a message in this cluster on behalf of a connector: one received from the remote system, or a dead
-   * letter. The message is never routed back to the same connector.
+   * Publishes a message in this cluster on behalf of a connector: one received from the remote system, or the
+   * notification of a dead letter. The message is never routed back to the same connector.
    */
   publish(connector: Connector, message: InboundMessage): Promise<void>
+  /**
+   * Stores a dead letter. Returns false while the feature gate `dead-letter-queues` is closed. Throws OVERLOADED if the
+   * connector's dead letters have reached a limit of its backlog.
+   */
+  addDeadLetter(connector: Connector, message: Message, letter: ConnectorDeadLetter): Promise<boolean>
+  /** Queues an outbound dead letter again, or publishes an inbound one. Throws INVALID_ARGUMENT if that cannot succeed. */
+  retryDeadLetter(connector: Connector, letter: DeadLetter): Promise<void>
   /** Receives the cluster's connectors on every node, whenever they change. */
   setConnectors(connectors: readonly Connector[]): void
 }
@@ -405,6 +432,8 @@ export interface ConnectorControl {
    * @param input the definition to test; default: the stored one
    */
   test(tenant: TenantId, name: string, input?: unknown): Promise<void>
+  /** See {@link ConnectorQueues.retryDeadLetter}. */
+  retryDeadLetter(tenant: TenantId, name: string, letter: DeadLetter): Promise<void>
   /** Returns the backlog of unsent messages in each of a connector's queues (one per partition). */
   backlogs(tenant: TenantId, name: string): Promise<Backlog[]>
   /** This node's cached copy of the cluster's connectors. Needs no quorum. */

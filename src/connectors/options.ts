@@ -1,7 +1,11 @@
 import type { OptionTable, OptionValues } from '../base/options/option.ts'
+import { NO_LIMIT } from '../model/queue-limits.ts'
 
 /** Maximum rules in each direction of one connector. */
 export const RULES_MAX = 64
+
+/** The highest limits of a backlog, which stand for no limit. Every release can read them. */
+export const NO_BACKLOG_LIMITS = { messagesMax: 1_000_000_000, bytesMax: 1024 ** 4 } as const
 
 /** The options that every connector has, apart from `type`. */
 export const COMMON_OPTIONS = {
@@ -18,25 +22,27 @@ export const COMMON_OPTIONS = {
   backlog: {
     type: 'group',
     sentence:
-      'Limits of the backlog: the queue in which each partition keeps outbound messages until the external system acknowledges them.',
+      'Limits of the backlog: the queue in which each partition keeps outbound messages until the external system acknowledges them. The same limits apply separately to the dead letters of the connector.',
     options: {
       messagesMax: {
         type: 'integer',
-        default: 1_000_000,
+        default: NO_BACKLOG_LIMITS.messagesMax,
         min: 1,
-        max: 1_000_000_000,
+        max: NO_BACKLOG_LIMITS.messagesMax,
         unit: 'count',
         retains: true,
-        sentence: 'Maximum messages in the queue of one partition.',
+        sentence:
+          'Maximum messages in the queue of one partition. The default, which is the highest value, means no limit.',
       },
       bytesMax: {
         type: 'integer',
-        default: 1024 ** 3,
+        default: NO_BACKLOG_LIMITS.bytesMax,
         min: 1024,
-        max: 1024 ** 4,
+        max: NO_BACKLOG_LIMITS.bytesMax,
         unit: 'bytes',
         retains: true,
-        sentence: 'Maximum size of the queue of one partition.',
+        sentence:
+          'Maximum size of the queue of one partition. The default, which is the highest value, means no limit.',
       },
       whenFull: {
         type: 'choice',
@@ -108,11 +114,26 @@ export const COMMON_OPTIONS = {
     absent: '$dead-letter/ followed by the name of the connector',
     pattern: '^[^#+]{1,1024}$',
     allowed: 'a topic name without wildcards',
-    sentence: 'Topic that receives each message that the external system rejects permanently, with the reason.',
+    sentence: 'Topic that is notified of each dead letter, with its payload and the reason.',
+  },
+  deadLetterPause: {
+    type: 'boolean',
+    default: true,
+    sentence:
+      'Whether further rejected messages stay queued until a success or the end of a pause, so that an external system that rejects everything causes only a few dead letters.',
   },
 } as const satisfies OptionTable
 
 export type CommonOptions = OptionValues<typeof COMMON_OPTIONS>
+
+/** Returns the limits of a backlog as a stored queue has them. */
+export function backlogLimitsOf({ messagesMax, bytesMax, whenFull }: CommonOptions['backlog']) {
+  return {
+    messagesMax: messagesMax < NO_BACKLOG_LIMITS.messagesMax ? messagesMax : NO_LIMIT,
+    bytesMax: bytesMax < NO_BACKLOG_LIMITS.bytesMax ? bytesMax : NO_LIMIT,
+    dropPolicy: whenFull === 'dropOldest' ? 'oldest' : 'newest',
+  } as const
+}
 
 /** The options that every outbound rule has. Each connector type adds its own. */
 export const OUT_RULE_OPTIONS = {

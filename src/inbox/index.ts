@@ -53,7 +53,13 @@ export { hasExpired } from './backup/store/restore.ts'
 export type { ExportPosition, RestoredEntry, RestoredSession } from './backup/store/types.ts'
 export { INBOX_SERVICE, InboxClient } from './client.ts'
 export type * from './contract.ts'
-export type { DeadLetter, DeadLetterClient, Edited, Redeliver } from './dead-letters/dead-letter-client.ts'
+export type {
+  DeadLetter,
+  DeadLetterClient,
+  Edited,
+  NewDeadLetter,
+  Redeliver,
+} from './dead-letters/dead-letter-client.ts'
 export { ClientWindow } from './feed/core/client-window.ts'
 export { Isolation } from './feed/core/isolation.ts'
 export { StorageWindow } from './feed/core/storage-window.ts'

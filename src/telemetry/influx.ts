@@ -3,7 +3,7 @@ import { Fifo } from '../base/collections/fifo.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import { describeStatus, HttpClient, type HttpEnvironment, isRedirect } from '../base/net/http-client.ts'
+import { blamesContent, describeStatus, HttpClient, type HttpEnvironment, isRedirect } from '../base/net/http-client.ts'
 import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import { backoffMs } from '../base/scheduling/backoff.ts'
 import { MASK } from '../base/text/redaction.ts'
@@ -157,7 +157,7 @@ export class InfluxPush implements MetricSource {
       this.#failed(
         isRedirect(status) ? `responded with ${describeStatus(status)}` : `responded with status ${status}: ${excerpt}`,
       )
-      if (outcome === 'retry') return false
+      if (!blamesContent(status)) return false
       this.#lost += lines // InfluxDB would reject a retry too, so the lines count as lost.
       return true
     } catch (error) {

@@ -210,6 +210,11 @@ export function isRedirect(status: number): boolean {
   return status >= 300 && status < 400
 }
 
+/** Whether a status may concern the body of a request. Any other, such as 401 or 404, would apply to every body. */
+export function blamesContent(status: number): boolean {
+  return status === 400 || status === 413 || status === 422
+}
+
 /** Describes an HTTP status code for the log, such as `status 503`. */
 export function describeStatus(status: number): string {
   return isRedirect(status)

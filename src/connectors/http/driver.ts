@@ -124,7 +124,7 @@ class HttpConnection implements RemoteConnection {
     } else if (!this.#context.connector.definition.rejectStatuses.includes(String(status))) {
       const isOutage = retryAfterMs > 0 || OUTAGE_STATUSES.includes(status)
       throw new RetryAfterError(describeResponse(status), retryAfterMs, isOutage)
-    } else if (items.length === 1) results[items[0]!.index] = { rejected: describeResponse(status) }
+    } else if (items.length === 1) results[items[0]!.index] = { rejected: describeResponse(status), isRefusal: true }
     else this.#requestMessagesMax = Math.ceil(items.length / 2)
     return results
   }

@@ -3,8 +3,17 @@
 import { BrokerError } from '../../base/errors.ts'
 import { loadTls } from '../../base/net/client-tls.ts'
 import { hasControlCharacters } from '../../mqtt/codec/index.ts'
+import { decodeForwarded } from '../../mqtt/codec/message-properties.ts'
 import { hasPlaceholders } from '../../rules/text-template.ts'
-import type { ConnectorDriver, DriverContext, OpenContext, RemoteConnection, SendLimits } from '../contract.ts'
+import type {
+  ConnectorDriver,
+  DriverContext,
+  InboundMessage,
+  OpenContext,
+  RemoteConnection,
+  SendLimits,
+} from '../contract.ts'
+import { HOPS_MAX, ORIGIN_PROPERTY, originMarks } from '../mqtt/origin.ts'
 import { KafkaClient, type TopicMetadata } from './client.ts'
 import { KafkaConsumer } from './consumer.ts'
 import type { KafkaDefinition } from './definition.ts'
@@ -117,8 +126,8 @@ async function startConsumer(
           // Every consumed topic has a rule, so only loop prevention leaves a record without a message.
           if (messages.length === 0) context.discard({ topic: record.topic, qos: 1 }, 'loop')
           for (const message of messages) {
-            const isRejected = hasControlCharacters(message.topic)
-            pending.push(isRejected ? context.reject(message, DISALLOWED_TOPIC) : context.receive(message))
+            const problem = inboundProblem(message)
+            pending.push(problem === null ? context.receive(message) : context.reject(message, problem))
           }
         }
         if (unreadable) pending.push(context.reject(unreadableMessage(unreadable), unreadable.reason))
@@ -127,6 +136,15 @@ async function startConsumer(
     },
     lost: (error) => context.lost(error),
   })
+}
+
+/** Returns why a message from Kafka must become a dead letter, or null. It already has this connector's origin mark. */
+function inboundProblem({ topic, properties }: InboundMessage): string | null {
+  if (hasControlCharacters(topic)) return DISALLOWED_TOPIC
+  // Each mark contains the property's name, so most messages need no decoding.
+  if (properties.length <= HOPS_MAX * ORIGIN_PROPERTY.length) return null
+  const hops = originMarks(decodeForwarded(properties).userProperties ?? []).length - 1
+  return hops >= HOPS_MAX ? `The message has crossed ${HOPS_MAX} bridges: check for a loop` : null
 }
 
 function requireUsable(topics: readonly TopicMetadata[]): void {

@@ -1,4 +1,5 @@
 /** Converts outbound messages and client events to Kafka records, and Kafka records to inbound messages. */
+
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../../base/bytes/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
@@ -6,9 +7,9 @@ import { NO_BYTES, NO_EXPIRY } from '../../model/message.ts'
 import { topicMatches } from '../../model/topic.ts'
 import { decodeForwarded, encodeForwarded, hasControlCharacters } from '../../mqtt/codec/index.ts'
 import { compileTemplate, hasPlaceholders, messagePlaceholders, type Placeholders } from '../../rules/text-template.ts'
-import type { Connector, InboundMessage, OutboundMessage } from '../contract.ts'
+import type { Connector, InboundMessage, OutboundMessage, Rejection } from '../contract.ts'
 import { eventEnvelope, messageEnvelope } from '../envelope.ts'
-import { HOPS_MAX, ORIGIN_PROPERTY, originMark, originMarks } from '../mqtt/origin.ts'
+import { ORIGIN_PROPERTY, originMark, originMarks } from '../mqtt/origin.ts'
 import { RECORD_HEADERS_MAX, type Unreadable } from './batches.ts'
 import { type KafkaDefinition, NO_KEY, parseHeader, type RecordTemplates } from './definition.ts'
 import { type ConsumedRecord, eventPlaceholders, recordPlaceholders } from './placeholders.ts'
@@ -40,7 +41,7 @@ export interface OutboundRecord {
   headers: Map<Buffer, Buffer> | undefined
   timeMs: number
   /** Set by the producer: null once Kafka has acknowledged the record, or why Kafka will never accept it. */
-  outcome: null | { rejected: string } | undefined
+  outcome: null | Rejection | undefined
 }
 
 /**
@@ -96,7 +97,7 @@ export function inboundMapping({
     const userProperties = userPropertiesOf(record)
     const marks = originMarks(userProperties)
     const mark = originMark(id, record.topic)
-    if (marks.length >= HOPS_MAX || marks.includes(mark)) return []
+    if (marks.includes(mark)) return []
     const properties = encodeForwarded({ userProperties: [...userProperties, [ORIGIN_PROPERTY, mark]] })
     const payload = record.value ?? NO_BYTES
     return rules

@@ -276,7 +276,7 @@ function refuse(records: readonly OutboundRecord[], error: string, detail: Detai
 }
 
 function reject(record: OutboundRecord, error: string, detail: Detail): void {
-  record.outcome = { rejected: describe(record.topic, error), ...(detail && { detail }) }
+  record.outcome = { rejected: describe(record.topic, error), isRefusal: true, ...(detail && { detail }) }
 }
 
 /** Leaves out Kafka's own message, because a server that validates records may quote them in it. */

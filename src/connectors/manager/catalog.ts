@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from '../../base/logging.ts'
 import { RETRY } from '../../base/scheduling/compare-and-set.ts'
 import { type Clock, type Random, randomName, within } from '../../base/time/clock.ts'
+import type { DeadLetter } from '../../inbox/index.ts'
 import { CatalogChanges, ID_LENGTH, type Versioned } from '../../kv/catalog/changes.ts'
 import { CatalogCopy } from '../../kv/catalog/copy.ts'
 import { keyOf } from '../../kv/catalog/kind.ts'
@@ -12,11 +13,11 @@ import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
 import type { Backlog, Connector, ConnectorDefinition, ConnectorQueues } from '../contract.ts'
 import { invalidDefinition, restoreDefinition } from '../definition.ts'
 import { removedRules, withinLimits } from './former-rules.ts'
-import { CONNECTOR_KIND, type ConnectorRecord, gatesOfRecord } from './records.ts'
+import { CONNECTOR_KIND, type ConnectorRecord, gatesOfRecord, withoutFormerLimits } from './records.ts'
 import { updateWarnings } from './update-warnings.ts'
 
 export interface CatalogOptions extends MetaAccess {
-  queues: Pick<ConnectorQueues, 'ensure' | 'remove' | 'backlog'>
+  queues: Pick<ConnectorQueues, 'ensure' | 'remove' | 'backlog' | 'retryDeadLetter'>
   settings?: CountQuotas
   clock: Clock
   random: Random
@@ -69,6 +70,10 @@ export class ConnectorCatalog extends CatalogChanges<ConnectorRecord> {
     return Promise.all(Array.from({ length }, (_, partition) => this.#options.queues.backlog(connector, partition)))
   }
 
+  retryDeadLetter(record: ConnectorRecord, letter: DeadLetter): Promise<void> {
+    return this.#options.queues.retryDeadLetter(this.connectorOf(record), letter)
+  }
+
   /** Returns what the {@link change} that stored this record does to queued messages. */
   warningsOf(record: ConnectorRecord): string[] {
     return this.#warnings.get(record) ?? []
@@ -97,6 +102,10 @@ export class ConnectorCatalog extends CatalogChanges<ConnectorRecord> {
     const kept = withinLimits([...(removed === null ? [] : [removed]), ...(record.formerRules ?? [])], definition)
     const formerRules = kept.length === 0 ? undefined : kept
     return { ...record, version: record.version + 1, state: 'starting', definition, formerRules }
+  }
+
+  protected override withCurrentDefaults(record: ConnectorRecord, fields: readonly string[]): ConnectorRecord {
+    return this.redefined(record, withoutFormerLimits(record.definition, fields))
   }
 
   override async replace(

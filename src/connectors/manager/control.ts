@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { validateTenant } from '../../auth/identity.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { isMapping } from '../../base/options/mapping.ts'
+import type { DeadLetter } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type {
   Backlog,
@@ -58,6 +59,11 @@ export class ConnectorOperations implements ConnectorControl {
 
   async backlogs(tenant: TenantId, name: string): Promise<Backlog[]> {
     return this.#catalog.backlogs(await this.#find(tenant, name))
+  }
+
+  async retryDeadLetter(tenant: TenantId, name: string, letter: DeadLetter): Promise<void> {
+    const record = this.#catalog.copy.records.get(recordKey(tenant, name)) ?? notFound(tenant, name)
+    await this.#catalog.retryDeadLetter(record, letter)
   }
 
   async create(

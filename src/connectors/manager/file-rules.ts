@@ -5,7 +5,7 @@ import type { TenantId } from '../../model/ids.ts'
 import type { ConnectorDefinition } from '../contract.ts'
 import { localFilter } from '../options.ts'
 import type { ConnectorCatalog } from './catalog.ts'
-import { type ConnectorRecord, gatesOfRecord } from './records.ts'
+import { type ConnectorRecord, gatesOfRecord, limitFieldsOf } from './records.ts'
 
 export type ConfiguredConnector = Pick<ConnectorRecord, 'tenant' | 'name' | 'definition'>
 
@@ -44,7 +44,7 @@ export function connectorFileRules(catalog: ConnectorCatalog): FileRules<Connect
 
 /** All options but the limits are one field, so that one file's password is never sent to another file's URL. */
 export function fieldsOf({ definition }: ConfiguredConnector): Fields {
-  const { messagesMax, bytesMax, whenFull, ...backlog } = definition.backlog
-  const limits = { 'backlog.messagesMax': messagesMax, 'backlog.bytesMax': bytesMax, 'backlog.whenFull': whenFull }
-  return { definition: digestField({ ...definition, backlog }), ...limits }
+  // The option at its default leaves the digest as earlier releases compute it.
+  const deadLetterPause = definition.deadLetterPause && undefined
+  return { definition: digestField({ ...definition, backlog: {}, deadLetterPause }), ...limitFieldsOf({ definition }) }
 }

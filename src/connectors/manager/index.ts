@@ -13,7 +13,7 @@ export interface ConnectorsOptions
   self: NodeId
   /** The `connectors` section of this node's configuration. */
   definitions: Readonly<Record<string, ConnectorDefinition>>
-  queues: Pick<ConnectorQueues, 'ensure' | 'remove' | 'backlog' | 'setConnectors'>
+  queues: Pick<ConnectorQueues, 'ensure' | 'retryDeadLetter' | 'remove' | 'backlog' | 'setConnectors'>
 }
 
 /** Creates this node's connector manager, and the connector operations that the admin API calls. */

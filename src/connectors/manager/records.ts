@@ -14,6 +14,7 @@ import type { Connector, ConnectorDefinition, FormerRules } from '../contract.ts
 import { redactDefinition, restoreDefinition } from '../definition.ts'
 import { kindOf } from '../kinds.ts'
 import { isBridge } from '../mqtt/definition.ts'
+import { NO_BACKLOG_LIMITS } from '../options.ts'
 
 export const CONNECTORS_SECTION = 'connectors'
 
@@ -30,12 +31,36 @@ export function recordKey(tenant: string, name: string): string {
   return `${tenant}/${name}`
 }
 
+/** The limits that releases up to 0.8.0 gave a backlog by default. */
+const FORMER_LIMITS = { 'backlog.messagesMax': 1_000_000, 'backlog.bytesMax': 1024 ** 3 }
+
+/** Returns the limits of a backlog by their configuration keys. */
+export function limitFieldsOf({ definition: { backlog } }: Pick<ConnectorRecord, 'definition'>) {
+  const { messagesMax, bytesMax, whenFull } = backlog
+  return { 'backlog.messagesMax': messagesMax, 'backlog.bytesMax': bytesMax, 'backlog.whenFull': whenFull }
+}
+
+/** Removes those of the given limits that have their former default. */
+export function withoutFormerLimits(
+  definition: ConnectorDefinition,
+  fields: readonly string[] = Object.keys(FORMER_LIMITS),
+): ConnectorDefinition {
+  const backlog = { ...definition.backlog }
+  for (const limit of ['messagesMax', 'bytesMax'] as const) {
+    const field = `backlog.${limit}` as const
+    if (fields.includes(field) && backlog[limit] === FORMER_LIMITS[field]) backlog[limit] = NO_BACKLOG_LIMITS[limit]
+  }
+  return { ...definition, backlog }
+}
+
 export const CONNECTOR_KIND: CatalogKind<ConnectorRecord> = {
   noun: 'connector',
   gate: 'connectors',
   section: CONNECTORS_SECTION,
   tombstones: 'connectors-deleted',
   limit: 'connectorsMax',
+  formerDefaults: FORMER_LIMITS,
+  limitsOf: limitFieldsOf,
   tombstoneOf(record) {
     return { ...record, definition: redactDefinition(record.definition) as ConnectorDefinition, formerRules: undefined }
   },
@@ -45,16 +70,29 @@ export const CONNECTOR_KIND: CatalogKind<ConnectorRecord> = {
 
 export function encodeRecord(record: ConnectorRecord): Uint8Array {
   const { id, name, version, paused, state, declaredBy, definition, formerRules, originCluster, remoteSession } = record
-  const head = { id, name, version, paused, applied: state === 'applied', declaredBy }
+  const head = {
+    id,
+    name,
+    version,
+    paused,
+    applied: state === 'applied',
+    declaredBy,
+    areLimitsChosen: record.areLimitsChosen,
+  }
   return new TextEncoder().encode(toStoredJson({ ...head, definition, formerRules, originCluster, remoteSession }))
 }
 
+const NEWER_DEFAULTS: ReadonlyMap<string, boolean> = new Map([
+  ['resendRetained', false],
+  ['deadLetterPause', true],
+])
+
 /**
- * Encodes a definition, or a value that contains one. It omits `resendRetained` where it is false, because releases
- * without that option cannot read a definition that has it.
+ * Encodes a definition, or a value that contains one. It omits the newer options where they have their default, because
+ * releases without an option cannot read a definition that has it.
  */
 export function toStoredJson(value: object): string {
-  return JSON.stringify(value, (key, item) => (key === 'resendRetained' && item === false ? undefined : item))
+  return JSON.stringify(value, (key, item) => (NEWER_DEFAULTS.get(key) === item ? undefined : item))
 }
 
 /** Returns the feature gates, besides `connectors`, that must be open before a record is stored. */
@@ -64,6 +102,7 @@ export function gatesOfRecord({
 }: Pick<ConnectorRecord, 'definition' | 'originCluster'>): Gate[] {
   const { gate } = kindOf(definition.type)
   const gates: Gate[] = gate === undefined ? [] : [gate]
+  if (!definition.deadLetterPause) gates.push('dead-letter-queues')
   const resends = isBridge(definition) && definition.out.some((rule) => rule.resendRetained)
   return resends || originCluster !== undefined ? [...gates, 'bridge-state'] : gates
 }
@@ -87,6 +126,7 @@ export function decodeRecord(value: Uint8Array): ConnectorRecord | null {
     declaredBy,
     definition,
     ...former,
+    ...(record.areLimitsChosen === true && { areLimitsChosen: true }),
     ...(typeof originCluster === 'string' && { originCluster }),
     ...(typeof remoteSession === 'string' && { remoteSession }),
   }

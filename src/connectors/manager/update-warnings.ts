@@ -1,7 +1,9 @@
 /** Describes what an update of a connector does to queued messages. The texts name keys, because values may be secrets. */
+
 import { isDeepStrictEqual } from 'node:util'
 import type { Backlog, ConnectorDefinition } from '../contract.ts'
 import { kindOf } from '../kinds.ts'
+import { backlogLimitsOf } from '../options.ts'
 import { removedRules } from './former-rules.ts'
 import type { ConnectorRecord } from './records.ts'
 
@@ -29,10 +31,10 @@ export function updateWarnings(
   } else if (!sendsByRule && before.out.some((rule) => !after.out.some(({ filter }) => filter === rule.filter))) {
     warnings.push(`out changed: ${backlog} is still sent in full`)
   }
-  const { messagesMax, bytesMax, whenFull } = after.backlog
+  const { messagesMax, bytesMax, dropPolicy } = backlogLimitsOf(after.backlog)
   const isOver = backlogs?.some(({ messages, bytes }) => messages >= messagesMax || bytes >= bytesMax) ?? true
   if (isOver && !isDeepStrictEqual(before.backlog, after.backlog)) {
-    const outcome = whenFull === 'dropOldest' ? 'its oldest messages are dropped' : 'publishes are refused'
+    const outcome = dropPolicy === 'oldest' ? 'its oldest messages are dropped' : 'publishes are refused'
     warnings.push(`backlog changed: while ${backlog} is at or above the new limit, ${outcome}`)
   }
   return warnings

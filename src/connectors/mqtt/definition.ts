@@ -98,7 +98,7 @@ export const MQTT_OPTIONS = {
     unit: 'count',
     absent: 'a message becomes a dead letter only if it keeps failing on a link that works',
     sentence:
-      'Maximum attempts to send a message that the remote broker answers with a temporary error or a disconnect. The message then goes to the dead-letter topic.',
+      'Maximum attempts to send a message that the remote broker answers with a temporary error or a disconnect. The message then becomes a dead letter.',
   },
   stateTopic: {
     ...TOPIC_TEXT,

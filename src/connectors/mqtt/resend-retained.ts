@@ -192,6 +192,7 @@ class ResendingQueue implements PartitionQueue {
       messages.delete(message.topic)
       batch.push({
         id: `${this.#connector.id}-retained-${message.timestamp}-${hashText(message.topic) >>> 0}`,
+        isResent: true,
         kind: 'message',
         timeMs: civilOfTimestamp(clock, message.timestamp),
         message: { ...message, retain: true },

@@ -149,11 +149,13 @@ export class RetryState {
   }
 
   /** Called for each message of a batch that has its results. */
-  finished({ id, message }: OutboundMessage, result: SendResult): void {
+  finished({ id, message, isResent }: OutboundMessage, result: SendResult): void {
     const wasKnown = this.#results.size > 0 && this.#results.delete(id)
     // The messages ahead of the suspect have known results. Any other result shows that it is gone, as by expiry.
     if (!wasKnown || this.#suspect?.id === id) this.#suspect = null
     if (this.#busy?.id === id) this.#busy = null
+    // A refused message that the runner offers again must reach the broker, which may accept it by then.
+    if (result !== null && result !== 'deferred' && result.isRefusal && !isResent) this.#rejected.delete(id)
     if (result !== null) return
     this.#acceptedBytesMax = Math.max(this.#acceptedBytesMax, message.payload.length)
     this.#unwitnessedMs = UNWITNESSED_MS
@@ -242,7 +244,7 @@ export class RetryState {
   /** Called when a failure can only concern this message or the link. `wasChecked`: the link passed a check before. */
   failedAlone(message: Outgoing, failure: Failure, wasChecked: boolean, nowMs: number): void {
     const { reasonCode, isTimeout, elapsedMs } = failure
-    if (PERMANENT.has(reasonCode)) return this.#reject(message.id, failure.message)
+    if (PERMANENT.has(reasonCode)) return this.#reject(message.id, failure.message, true)
     if (this.#suspect?.id === message.id && this.#suspect.isBusy) return this.#failedBusy(this.#suspect, failure)
     if (this.#attemptsMax === null && !UNSPECIFIC.has(reasonCode) && !BAD_PACKET.has(reasonCode)) {
       const isSuspect = this.#isBusyTooLong(message.id, nowMs)
@@ -319,8 +321,8 @@ export class RetryState {
     return nowMs < this.#caution.untilMs ? this.#caution.strikes : 0
   }
 
-  #reject(id: string, reason: string): void {
-    this.#rejected.set(id, { rejected: reason })
+  #reject(id: string, reason: string, isRefusal = false): void {
+    this.#rejected.set(id, { rejected: reason, ...(isRefusal && { isRefusal }) })
     evictOldest(this.#rejected, ENTRIES_MAX)
     this.#suspect = null
     this.#aloneLeft = 0

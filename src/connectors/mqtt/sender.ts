@@ -233,7 +233,7 @@ export class Sender {
   readonly #onAcknowledgement = (reasonCode: number): Outcome => {
     if (reasonCode < REASON.UNSPECIFIED_ERROR) return null
     const reason = `The remote broker refused the message: ${describeReasonCode(reasonCode)}`
-    if (PERMANENT.has(reasonCode)) return { rejected: reason }
+    if (PERMANENT.has(reasonCode)) return { rejected: reason, isRefusal: true }
     return this.#onFailure(new BrokerError('OVERLOADED', reason, { hint: reasonCode }))
   }
 

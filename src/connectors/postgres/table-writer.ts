@@ -176,7 +176,12 @@ export class TableWriter {
     const column =
       misfit === undefined ? '' : `the value for column "${misfit.name}" (${misfit.sizedType}) does not fit: `
     const rejected = describeFailure(this.#destination, column + describeServerError(failure))
-    row.outcome = mayQuoteValues(failure) ? { rejected, detail: failure.message } : { rejected }
+    // A column of the wrong type refuses every row. The other verdicts concern only this one.
+    row.outcome = {
+      rejected,
+      ...(mayQuoteValues(failure) && { detail: failure.message }),
+      ...(misfit && { isRefusal: true }),
+    }
   }
 
   #insert(plan: InsertPlan, cells: readonly (readonly Cell[])[], clause = ''): Promise<ServerError | null> {

@@ -2,7 +2,7 @@ import type { Clock, Random } from '../../base/time/clock.ts'
 import type { HybridClock } from '../../base/time/hlc.ts'
 import type { Dist } from '../../dist/index.ts'
 import type { EventBus } from '../../events/index.ts'
-import type { Inbox, InboxKey } from '../../inbox/index.ts'
+import type { DeadLetterClient, Inbox, InboxKey } from '../../inbox/index.ts'
 import { connectorInbox } from '../../model/connector-inbox.ts'
 import type { TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
@@ -12,7 +12,9 @@ import type { Connector } from '../contract.ts'
 
 /** The node components that the connectors' message queues depend on. */
 export interface QueueParts {
-  inbox: Pick<Inbox, 'connectors' | 'fullQueues' | 'open' | 'detach' | 'insert' | 'lease'>
+  inbox: Pick<Inbox, 'connectors' | 'fullQueues' | 'open' | 'detach' | 'insert' | 'lease'> & {
+    deadLetters: Pick<DeadLetterClient, 'isEnabled' | 'add'>
+  }
   dist: Pick<Dist, 'change'>
   retain: Pick<Retain, 'match'>
   router: Pick<Router, 'publish' | 'meter'>

@@ -1,9 +1,20 @@
+import { BrokerError } from '../../base/errors.ts'
 import { within } from '../../base/time/clock.ts'
 import { hlcToMs } from '../../base/time/hlc.ts'
-import type { Backlog, Connector, ConnectorQueues, InboundMessage, PartitionQueue } from '../contract.ts'
+import type { DeadLetter } from '../../inbox/index.ts'
+import type { Message } from '../../model/message.ts'
+import type {
+  Backlog,
+  Connector,
+  ConnectorDeadLetter,
+  ConnectorQueues,
+  InboundMessage,
+  PartitionQueue,
+} from '../contract.ts'
 import { clientEventTypes } from '../event-types.ts'
 import { withRetainedResend } from '../mqtt/resend-retained.ts'
 import { ClientEventFeed } from './client-events.ts'
+import { addDeadLetter, requeue } from './dead-letters.ts'
 import { InboundPublisher } from './inbound.ts'
 import { InboxPartitionQueue } from './partition-queue.ts'
 import { partitionKey, type QueueParts } from './parts.ts'
@@ -59,6 +70,21 @@ export class InboxConnectorQueues implements ConnectorQueues {
       this.#publishers.set(id, publisher)
     }
     return publisher.publish(message)
+  }
+
+  addDeadLetter(connector: Connector, message: Message, letter: ConnectorDeadLetter): Promise<boolean> {
+    return addDeadLetter(this.#parts, connector, message, letter)
+  }
+
+  async retryDeadLetter(connector: Connector, { sequence, message, failure }: DeadLetter): Promise<void> {
+    const kind = failure.extension?.context as ConnectorDeadLetter['kind']
+    if (kind === 'message' || kind === 'event') return await requeue(this.#parts, connector, message, kind === 'event')
+    if (kind === 'inbound') return await this.publish(connector, message)
+    const remedy = 'publish its payload yourself if you need it, and then delete it'
+    throw new BrokerError(
+      'INVALID_ARGUMENT',
+      `Dead letter ${sequence} could not be converted to a local message: ${remedy}`,
+    )
   }
 
   setConnectors(connectors: readonly Connector[]): void {

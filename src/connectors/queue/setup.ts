@@ -2,9 +2,9 @@
  * Creates, updates and deletes the stored queue (inbox) of a connector's partition, together with its subscription
  * routes. Every step is idempotent.
  */
-import type { InboxKey, InboxLimits, InboxSubscription } from '../../inbox/index.ts'
+import type { InboxKey, InboxSubscription } from '../../inbox/index.ts'
 import type { Connector, ConnectorDefinition } from '../contract.ts'
-import { localFilter } from '../options.ts'
+import { backlogLimitsOf, localFilter } from '../options.ts'
 import { partitionKey, type QueueParts } from './parts.ts'
 
 type Parts = Pick<QueueParts, 'inbox' | 'dist'>
@@ -14,7 +14,7 @@ export async function ensurePartition(parts: Parts, connector: Connector, partit
   const { version, definition } = connector
   const key = partitionKey(connector, partition)
   const wanted = subscriptionsOf(definition)
-  const setup = { version, limits: limitsOf(definition), subscriptions: wanted }
+  const setup = { version, limits: { ...backlogLimitsOf(definition.backlog), filtersMax: 0 }, subscriptions: wanted }
   const before = await connectors.configure(key, { ...setup, routed: false })
   if (before === null || before.version > version) return
   const { incarnation } = before
@@ -72,8 +72,4 @@ function subscriptionsOf({ out }: ConnectorDefinition): InboxSubscription[] {
   return [...highest].map(([filter, qos]) => {
     return { filter, options: { qos, noLocal: false, retainAsPublished: true, subscriptionId: 0 }, pending: false }
   })
-}
-
-function limitsOf({ backlog: { messagesMax, bytesMax, whenFull } }: ConnectorDefinition): InboxLimits {
-  return { messagesMax, bytesMax, dropPolicy: whenFull === 'dropOldest' ? 'oldest' : 'newest', filtersMax: 0 }
 }

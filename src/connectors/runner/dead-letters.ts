@@ -2,12 +2,11 @@ import { isUtf8 } from 'node:buffer'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { backoffMs } from '../../base/scheduling/backoff.ts'
 import { type Clock, type Random, within } from '../../base/time/clock.ts'
-import type { DropReason } from '../../events/index.ts'
 import { connectorClientId, DEAD_LETTER_CONNECTOR } from '../../model/connector-inbox.ts'
-import { type Message, NO_EXPIRY } from '../../model/message.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../model/message.ts'
 import { cutToFit, encodeDisallowed } from '../../model/topic.ts'
-import { decodeForwarded, encodeForwarded, REASON } from '../../mqtt/codec/index.ts'
-import type { Connector, ConnectorQueues, InboundMessage, PartitionQueue } from '../contract.ts'
+import { decodeForwarded, encodeForwarded } from '../../mqtt/codec/index.ts'
+import type { Connector, ConnectorDeadLetter, ConnectorQueues, InboundMessage, PartitionQueue } from '../contract.ts'
 import { maskSecrets } from '../definition.ts'
 import type { StatusRecorder } from './status.ts'
 
@@ -16,14 +15,13 @@ const PREFIX = 'dead-letter-'
 const ORIGINAL_TOPIC = `${PREFIX}topic`
 const REASON_LENGTH_MAX = 1_000
 const LOGGED_TOPIC_LENGTH_MAX = 1_000
-/**
- * How long a dead letter waits for a quota or a full queue. Without a limit, two full connectors that carry each other's
- * dead letters would wait for each other permanently.
- */
-const OVERLOADED_MS_MAX = 300_000
+/** The topic of an inbound dead letter is cut to this many characters if it does not fit into an MQTT string. */
+const CUT_TOPIC_LENGTH = 16_000
+/** An inbound dead letter is stored without its content above this size, which is the most that a backup takes. */
+const CONTENT_BYTES_MAX = 16 * 1024 * 1024
 
 /**
- * Returns the topic for a connector's undeliverable messages. The default starts with `$`, so that another connector's
+ * Returns the topic that is notified of dead letters. The default starts with `$`, so that another connector's
  * filter `#` does not match it.
  */
 export function deadLetterTopic({ name, definition }: Connector): string {
@@ -32,20 +30,17 @@ export function deadLetterTopic({ name, definition }: Connector): string {
 
 export interface DeadLetterOptions {
   connector: Connector
-  queues: Pick<ConnectorQueues, 'publish'>
+  queues: Pick<ConnectorQueues, 'publish' | 'addDeadLetter'>
   clock: Clock
   random: Random
   status: StatusRecorder
 }
 
-/** Publishes dead letters: reports of messages that a connector's destination has rejected permanently. */
+/** Stores the messages that a connector cannot deliver as dead letters, and notifies its dead-letter topic of each. */
 export class DeadLetters {
   readonly #options: DeadLetterOptions
   readonly #queue: Pick<PartitionQueue, 'reportDropped'>
-  /**
-   * Cancels the waits between attempts to publish a dead letter (the report of an undeliverable message). The set has
-   * one function for each current wait.
-   */
+  /** Has one function for each dead letter that waits for its next attempt, which ends the wait. */
   readonly #waits = new Set<() => void>()
   #isClosed = false
 
@@ -54,47 +49,78 @@ export class DeadLetters {
     this.#queue = queue
   }
 
-  /**
-   * Publishes a dead letter for a rejected message, and retries temporary failures. If that is impossible, counts the
-   * message as dropped. Resolves once the message may be removed from its queue, or after `close`. Never rejects.
-   * @param detail text that may quote the payload. It is added to the dead letter's reason, and never logged.
-   */
-  async add(message: Message, reason: string, detail?: string): Promise<void> {
-    const { connector, queues, clock, random, status } = this.#options
-    const topic = deadLetterTopic(connector)
-    const fields = { topic: message.topic.slice(0, LOGGED_TOPIC_LENGTH_MAX), deadLetterTopic: topic }
-    const fullReason = detail ? `${reason}: ${detail}` : reason
-    const startMs = clock.monotonic()
+  /** Stores a dead letter, and retries until that succeeds. Resolves then, or after `close`. Never rejects. */
+  async add(message: Message, given: ConnectorDeadLetter): Promise<void> {
+    const { connector, queues, random, status } = this.#options
+    const { definition } = connector
+    const detail = given.detail && maskSecrets(definition, given.detail)
+    const letter = { ...given, cause: maskSecrets(definition, given.cause), detail }
+    const fields = { topic: message.topic.slice(0, LOGGED_TOPIC_LENGTH_MAX) }
     for (let attempt = 1; !this.#isClosed; attempt++) {
-      let letter: InboundMessage | null = null
       try {
-        letter = deadLetterOf(connector, message, maskSecrets(connector.definition, fullReason))
-        if (letter === null) {
-          this.#queue.reportDropped(message, 'undeliverable')
-          return status.warn('Connector dead letter rejected: dropping it', reason, fields)
+        const isStored = await queues.addDeadLetter(connector, message, letter)
+        if (isStored) {
+          status.current.deadLetters++
+          status.warn('Connector message rejected: stored as a dead letter', letter.cause, fields)
         }
-        await queues.publish(connector, letter)
-        status.current.deadLetters++
-        return status.warn('Connector message rejected: publishing it as a dead letter', reason, fields)
+        return await this.#notify(message, letter, isStored)
       } catch (error) {
         if (this.#isClosed) return
-        const problem = `Cannot publish a dead letter to ${topic}: ${errorMessage(error)}`
-        const dropReason = letter === null ? 'undeliverable' : dropReasonOf(error, clock.monotonic() - startMs)
-        if (dropReason !== null) {
-          this.#queue.reportDropped(message, dropReason)
-          const cause = maskSecrets(connector.definition, reason).slice(0, REASON_LENGTH_MAX)
-          return status.warn('Cannot publish connector dead letter: dropping it', problem, { ...fields, cause })
-        }
-        status.warn('Cannot publish connector dead letter: retrying', problem, fields)
+        const problem = `Cannot store a dead letter: ${errorMessage(error)}`
+        status.warn('Cannot store connector dead letter: retrying', problem, fields)
       }
-      const { delayMsMin, delayMsMax } = connector.definition.retry
+      const { delayMsMin, delayMsMax } = definition.retry
       await this.#wait(Math.ceil(backoffMs(attempt, delayMsMin, delayMsMax, random)))
     }
+  }
+
+  /** Like {@link add}, for a message from the remote system. Its topic may be invalid, and it may have any size. */
+  addInbound(inbound: InboundMessage, cause: string, kind: 'inbound' | 'unconverted'): Promise<void> {
+    const message = { ...inbound, publisher: connectorClientId(this.#options.connector.name), timestamp: 0 }
+    const letter = { cause, kind }
+    if (cutToFit(message.topic) !== message.topic) {
+      message.topic = message.topic.slice(0, CUT_TOPIC_LENGTH).toWellFormed()
+      letter.kind = 'unconverted'
+    }
+    const bytes = message.payload.length + message.properties.length
+    if (bytes > CONTENT_BYTES_MAX) {
+      this.#queue.reportDropped(message, 'too-large')
+      message.payload = message.properties = NO_BYTES
+      letter.cause = `${cause}. Its ${bytes} bytes are not kept`
+      letter.kind = 'unconverted'
+    }
+    return this.add(message, letter)
   }
 
   close(): void {
     this.#isClosed = true
     for (const end of this.#waits) end()
+  }
+
+  /**
+   * Publishes to the dead-letter topic. While the feature gate keeps dead letters from being stored, nothing else remains of
+   * the message. A temporary failure is then thrown, and a permanent one counts as a drop.
+   */
+  async #notify(message: Message, { cause, detail }: ConnectorDeadLetter, isStored: boolean): Promise<void> {
+    const { connector, queues, status } = this.#options
+    const fields = {
+      topic: message.topic.slice(0, LOGGED_TOPIC_LENGTH_MAX),
+      deadLetterTopic: deadLetterTopic(connector),
+    }
+    try {
+      const notification = notificationOf(connector, message, detail ? `${cause}: ${detail}` : cause)
+      if (notification !== null) await queues.publish(connector, notification)
+      if (isStored) return
+      if (notification === null) throw new BrokerError('INVALID_ARGUMENT', 'The message is a dead letter already')
+      status.current.deadLetters++
+      status.warn('Connector message rejected: publishing it as a dead letter', cause, fields)
+    } catch (error) {
+      const isPermanent = error instanceof BrokerError && ['INVALID_ARGUMENT', 'NOT_AUTHORIZED'].includes(error.code)
+      if (!isStored && !isPermanent) throw error
+      if (!isStored) this.#queue.reportDropped(message, 'undeliverable')
+      const problem = `${cause}. Cannot publish that to ${fields.deadLetterTopic}: ${errorMessage(error)}`
+      status.warn('Cannot publish to the dead-letter topic of a connector', problem, { ...fields, isStored })
+    }
   }
 
   async #wait(delayMs: number): Promise<void> {
@@ -105,20 +131,12 @@ export class DeadLetters {
   }
 }
 
-/** Returns why a dead letter that has failed for `elapsedMs` must be dropped, or null if it must be retried. */
-function dropReasonOf(error: unknown, elapsedMs: number): DropReason | null {
-  if (!(error instanceof BrokerError)) return null
-  if (error.code === 'OVERLOADED') return elapsedMs >= OVERLOADED_MS_MAX ? 'overload' : null
-  if (error.code !== 'INVALID_ARGUMENT' && error.code !== 'NOT_AUTHORIZED') return null
-  return error.reasonCode === REASON.PACKET_TOO_LARGE ? 'too-large' : 'undeliverable'
-}
-
 /**
- * Builds the dead letter that reports an undeliverable message. Returns null if the message is already a dead letter,
- * so that two connectors cannot pass it back and forth. A dead letter that was republished to its original topic counts
- * as a new message, unless a rule did that. Rules keep the publisher, which is the connector that made the dead letter.
+ * Builds the notification of a dead letter. Returns null if the message is such a notification itself, so that two
+ * connectors cannot pass it back and forth. One that was republished to its original topic counts as a new message,
+ * unless a rule did that. Rules keep the publisher, which is the connector that made the notification.
  */
-function deadLetterOf(connector: Connector, message: Message, reason: string): InboundMessage | null {
+function notificationOf(connector: Connector, message: Message, reason: string): InboundMessage | null {
   const properties = decodeForwarded(message.properties)
   const existing = properties.userProperties ?? []
   const topic = cutToFit(encodeDisallowed(message.topic))
@@ -126,7 +144,7 @@ function deadLetterOf(connector: Connector, message: Message, reason: string): I
     if (name === ORIGINAL_TOPIC && value !== topic && value !== message.topic) return null
     if (name === DEAD_LETTER_CONNECTOR && connectorClientId(value) === message.publisher) return null
   }
-  // A false Payload Format Indicator would get the dead letter refused too.
+  // A false Payload Format Indicator would get the notification refused too.
   if (properties.payloadFormatIndicator === 1 && !isUtf8(message.payload)) delete properties.payloadFormatIndicator
   const userProperties: [string, string][] = [
     ...existing.filter(([name]) => !name.startsWith(PREFIX)),

@@ -23,7 +23,7 @@ import { StatusRecorder } from './status.ts'
 const RETRY_AFTER_MS_MAX = 300_000
 
 export interface RunnerOptions {
-  queues: Pick<ConnectorQueues, 'open' | 'publish'>
+  queues: Pick<ConnectorQueues, 'open' | 'publish' | 'addDeadLetter'>
   loadDriver(type: string): Promise<ConnectorDriver>
   clusterId: string
   setRemoteSession?: ConnectorControl['setRemoteSession']
@@ -122,7 +122,7 @@ class Runner implements PartitionRunner {
         queue,
         { connector: this.#connector, queues, clock, random, status: this.#status },
         {
-          progressed: () => this.#progressed(),
+          progressed: (isPaused) => this.#progressed(isPaused),
           sendFailed: (error) => this.#reconnect(sender, error),
           readFailed: lost,
         },
@@ -169,7 +169,7 @@ class Runner implements PartitionRunner {
         signal: attempt.abort.signal,
         receive: (message) => this.#receive(attempt, message, lost),
         reject: async (message, reason) => {
-          if (!(await sender.rejectInbound(message, reason)))
+          if (!(await sender.rejectInbound(message, reason, 'unconverted')))
             throw new BrokerError('CLOSED', 'The connector has stopped')
         },
         discard: (message, reason) => this.#ownership?.opened?.queue.reportDropped(message, reason),
@@ -224,9 +224,9 @@ class Runner implements PartitionRunner {
     this.#cancelTimer = clock.after(delayMs, () => void action())
   }
 
-  #progressed(): void {
+  #progressed(isPaused: boolean): void {
     this.#failures = 0
-    this.#status.enter('connected')
+    this.#status.enter(isPaused ? 'retrying' : 'connected')
   }
 
   async #receive(attempt: Attempt, message: InboundMessage, lost: (error: unknown) => void): Promise<void> {
@@ -237,7 +237,7 @@ class Runner implements PartitionRunner {
       this.#status.current.received++
     } catch (error) {
       const isInvalid = error instanceof BrokerError && error.code === 'INVALID_ARGUMENT'
-      if (isInvalid && (await this.#ownership?.opened?.sender.rejectInbound(message, error.message))) return
+      if (isInvalid && (await this.#ownership?.opened?.sender.rejectInbound(message, error.message, 'inbound'))) return
       lost(new BrokerError('UNAVAILABLE', `Cannot publish an inbound message: ${errorMessage(error)}`))
       throw error
     }

@@ -5,13 +5,13 @@
 
 import { Fifo } from '../../base/collections/fifo.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import { connectorClientId } from '../../model/connector-inbox.ts'
 import { remainingExpirySeconds } from '../../model/message.ts'
 import {
   type InboundMessage,
   type OutboundMessage,
   outageGraceMs,
   type PartitionQueue,
+  type Rejection,
   type RemoteConnection,
   RetryAfterError,
   type SendResult,
@@ -19,13 +19,8 @@ import {
 import { BatchSize } from './batch-size.ts'
 import { type DeadLetterOptions, DeadLetters } from './dead-letters.ts'
 import { RateLimit } from './rate-limit.ts'
+import { RejectionPause } from './rejection-pause.ts'
 import { Suspect } from './suspect.ts'
-
-/**
- * A message from the remote system that has an invalid topic is republished as a dead letter, which quotes that topic.
- * The quote is cut to this many characters, so that it always fits into an MQTT string.
- */
-const REJECTED_TOPIC_LENGTH_MAX = 16_000
 
 /**
  * Limits on the messages, and their payload bytes, that were read from the connector's queue but are not yet
@@ -37,9 +32,11 @@ const WINDOW_BYTES_MAX = 64 * 1024 * 1024
 /** A message that fails alone is only retried for this many times `retry.delayMsMax`, before probes are sent. */
 const GRACE_DELAYS = 3
 
+const PAUSE_REMEDY = 'The messages stay queued. Repair that system, or set deadLetterPause: false if they are at fault'
+
 export interface SenderListener {
   /** Called when the connector's remote system has responded to a batch of messages. */
-  progressed(): void
+  progressed(isPaused: boolean): void
   /**
    * Called when sending a batch to the remote system fails or times out. The listener must then make the sender stop
    * using that connection.
@@ -49,8 +46,8 @@ export interface SenderListener {
 }
 
 interface Entry {
-  readonly outbound: OutboundMessage
-  /** True once the message is delivered, expired or published as a dead letter. */
+  outbound: OutboundMessage
+  /** True once the message is delivered, expired or stored as a dead letter. */
   isDone: boolean
 }
 
@@ -72,6 +69,7 @@ export class Sender {
   readonly #options: DeadLetterOptions
   readonly #listener: SenderListener
   readonly #deadLetters: DeadLetters
+  readonly #pause: RejectionPause<Entry>
   readonly #messageRate: RateLimit
   readonly #byteRate: RateLimit
   readonly #batchSize: BatchSize
@@ -93,17 +91,19 @@ export class Sender {
    */
   readonly #sentAhead = new Set<Entry>()
   #connection: RemoteConnection | null = null
+  #wasPaused = false
   #isReading = false
   #isClosed = false
   #cancelTimeout: (() => void) | null = null
   #cancelRateWait: (() => void) | null = null
 
   constructor(queue: PartitionQueue, options: DeadLetterOptions, listener: SenderListener) {
-    const { rate, timeoutMs } = options.connector.definition
+    const { rate, retry, timeoutMs } = options.connector.definition
     this.#queue = queue
     this.#options = options
     this.#listener = listener
     this.#deadLetters = new DeadLetters(options, queue)
+    this.#pause = new RejectionPause(retry, options.clock, options.random, () => this.#pump())
     this.#batchSize = new BatchSize(timeoutMs)
     this.#messageRate = new RateLimit(rate.messagesPerSecond, options.clock.monotonic())
     this.#byteRate = new RateLimit(rate.bytesPerSecond, options.clock.monotonic())
@@ -111,7 +111,7 @@ export class Sender {
 
   /** Whether any message is waiting to be sent or in flight. */
   get isBusy(): boolean {
-    return this.#unsent.length + this.#inFlight.length > 0
+    return this.#unsent.length + this.#inFlight.length > 0 || this.#pause.isPaused
   }
 
   /** Whether a probe is waiting, which should follow the last failure without a retry delay. */
@@ -161,21 +161,16 @@ export class Sender {
     this.#cancelRateWait = null
   }
 
-  /**
-   * Reports a message from the remote system that FlockMQ can never accept, by publishing it as a dead letter. Returns
-   * false if this sender was closed meanwhile.
-   */
-  async rejectInbound(message: InboundMessage, reason: string): Promise<boolean> {
-    // The topic is quoted in a user property of the dead letter, and the cut may split a surrogate pair.
-    const topic = message.topic.slice(0, REJECTED_TOPIC_LENGTH_MAX).replace(/\p{Cs}/gu, ' ')
-    const publisher = connectorClientId(this.#options.connector.name)
-    await this.#deadLetters.add({ ...message, topic, publisher, timestamp: 0 }, reason)
+  /** Makes a message from the remote system a dead letter. Returns false if this sender was closed meanwhile. */
+  async rejectInbound(message: InboundMessage, reason: string, kind: 'inbound' | 'unconverted'): Promise<boolean> {
+    await this.#deadLetters.addInbound(message, reason, kind)
     return !this.#isClosed
   }
 
   close(): void {
     this.#isClosed = true
     this.detach()
+    this.#pause.close()
     this.#deadLetters.close()
   }
 
@@ -191,7 +186,9 @@ export class Sender {
     if (step === 'reject') {
       this.#inFlight = []
       this.#suspect = null
-      this.#reject(entry, `The message keeps failing while the external system accepts others: ${errorMessage(error)}`)
+      this.#reject(entry, {
+        rejected: `The message keeps failing while the external system accepts others: ${errorMessage(error)}`,
+      })
       return
     }
     if (step === 'probe') {
@@ -217,6 +214,10 @@ export class Sender {
       if (connection === null || this.#cancelRateWait !== null) return
       const { limits } = connection
       if (this.#inFlight.length >= limits.batchesMax) return
+      const isIdle = this.#inFlight.length === 0
+      const trial = this.#pause.takeTrial(isIdle)
+      if (trial !== null) this.#unsent.unshift([trial])
+      if (!this.#pause.allowsBatch(isIdle)) return
       const sizeMax = Math.min(limits.messagesMax, this.#batchSize.messagesMax)
       const messagesMax = Math.min(sizeMax, this.#messageRate.burst, WINDOW_MESSAGES_MAX)
       const bytesMax = Math.min(limits.bytesMax, this.#byteRate.burst, WINDOW_BYTES_MAX)
@@ -283,6 +284,10 @@ export class Sender {
     entry.isDone = true
     this.#options.status.current.sent++
     this.#queue.reportSent?.(entry.outbound.message)
+    if (!this.#pause.awaitsSuccess) return
+    const { held, hasRecovered } = this.#pause.accepted(entry)
+    if (!hasRecovered) for (const each of held) this.#reject(each.entry, each.rejection)
+    else if (held.length > 0) this.#unsent.unshift(held.map((each) => each.entry))
   }
 
   /** Removes the expired messages from a batch, and those at its start that were delivered as probes. */
@@ -295,6 +300,8 @@ export class Sender {
       } else if (isExpired(entry, nowMs)) {
         entry.isDone = true
         this.#queue.reportExpired(entry.outbound.message)
+        this.#pause.removed(entry)
+        if (this.#wasPaused) this.#reportProgress()
       } else isAtStart = false
     }
     this.#acknowledge()
@@ -319,7 +326,7 @@ export class Sender {
     if (this.#inFlight[0] !== batch) return
     while (this.#inFlight[0]?.results) this.#apply(this.#inFlight.shift()!)
     this.#restartTimeout()
-    this.#listener.progressed()
+    this.#reportProgress()
     this.#acknowledge()
     this.#pump()
   }
@@ -338,7 +345,9 @@ export class Sender {
         deferred.push(entry)
         this.#messageRate.spend(-1)
         this.#byteRate.spend(-bytesOf(entry))
-      } else this.#reject(entry, result.rejected, result.detail)
+      } else if (result.isRefusal && this.#options.connector.definition.deadLetterPause)
+        this.#refuse(entry, result, sentAtMs)
+      else this.#reject(entry, result)
     }
     if (deferred.length > 0) this.#unsent.unshift(deferred)
   }
@@ -358,8 +367,24 @@ export class Sender {
     for (const probe of this.#sentAhead) if (probe.outbound.message.topic === topic) this.#sentAhead.delete(probe)
   }
 
-  #reject(entry: Entry, reason: string, detail?: string): void {
-    void this.#deadLetters.add(entry.outbound.message, reason, detail).then(() => {
+  #reportProgress(): void {
+    this.#wasPaused = this.#pause.isPaused
+    this.#listener.progressed(this.#wasPaused)
+  }
+
+  #refuse(entry: Entry, rejection: Rejection, sentAtMs: number): void {
+    // A driver may remember the outcome of the old object.
+    entry.outbound = { ...entry.outbound }
+    if (this.#pause.refused({ entry, rejection }, sentAtMs)) return this.#reject(entry, rejection)
+    if (!this.#pause.isPaused) return
+    const problem = `Paused, because the external system rejects every message: ${rejection.rejected}. ${PAUSE_REMEDY}`
+    this.#options.status.warn('Connector paused: the external system rejects every message', problem)
+  }
+
+  #reject(entry: Entry, { rejected: cause, detail }: Rejection): void {
+    const { id, kind, message } = entry.outbound
+    this.#pause.removed(entry)
+    void this.#deadLetters.add(message, { id, kind, cause, detail }).then(() => {
       if (this.#isClosed) return
       entry.isDone = true
       this.#acknowledge()
@@ -368,7 +393,7 @@ export class Sender {
   }
 
   /**
-   * Tells the connector's queue which messages are done: delivered, expired or published as a dead letter. The queue is
+   * Tells the connector's queue which messages are done: delivered, expired or stored as a dead letter. The queue is
    * acknowledged in order, so this stops at the first message that is not done.
    */
   #acknowledge(): void {

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
-import { describeStatus, HttpClient, type HttpEnvironment } from '../../base/net/http-client.ts'
+import { blamesContent, describeStatus, HttpClient, type HttpEnvironment } from '../../base/net/http-client.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { backoffMs } from '../../base/scheduling/backoff.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -17,10 +17,17 @@ const RESPONSE_BYTES_MAX = 64 * 1024
 const PAUSE_MS_MIN = 500
 const PAUSE_MS_MAX = 30_000
 
+interface Batch {
+  /** A retry has the same id as the first attempt, so that the receiver can drop duplicates. */
+  id: string
+  events: readonly BrokerEvent[]
+}
+
 /**
  * Posts events to a webhook in order and in batches, one request at a time. A failed batch is retried with the same
  * `batch` id until it is accepted. Meanwhile up to `waitingMax` events are queued, and further ones are dropped and
- * counted.
+ * counted. A batch whose content is rejected is halved. A single event is dropped only if the webhook rejects it both before
+ * and after it accepts a later one, because it would otherwise block all others.
  */
 export class WebhookSink implements EventPlugin, MetricSource {
   readonly name: string
@@ -34,8 +41,12 @@ export class WebhookSink implements EventPlugin, MetricSource {
   readonly #batchPrefix = randomBytes(6).toString('hex')
   #waiting: BrokerEvent[] = []
   /** The batch of events that is being posted to the webhook or waiting for a retry. */
-  #batch: readonly BrokerEvent[] | null = null
+  #batch: Batch | null = null
   #batches = 0
+  /** The size of the next batch. It is halved by a rejection, and doubled by a success. */
+  #batchMax: number
+  /** Counts the later events that the webhook has rejected too, so that the next attempt tries another. */
+  #rejectedProbes = 0
   readonly #sending: BackgroundTask
   #failures = 0
   /** The retry delay that the webhook's last response requested with `Retry-After`. */
@@ -44,6 +55,7 @@ export class WebhookSink implements EventPlugin, MetricSource {
   constructor(name: string, options: SinkOptions, clock: Clock, logger: Logger, environment?: HttpEnvironment) {
     this.name = name
     this.#options = options
+    this.#batchMax = options.batchMax
     this.#sending = new BackgroundTask(clock, () => this.#send())
     this.#logger = logger
     this.#filter = new EventFilter(options)
@@ -89,7 +101,7 @@ export class WebhookSink implements EventPlugin, MetricSource {
   }
 
   get #left(): number {
-    return this.#waiting.length + (this.#batch?.length ?? 0)
+    return this.#waiting.length + (this.#batch?.events.length ?? 0)
   }
 
   async #send(): Promise<number | null> {
@@ -105,40 +117,63 @@ export class WebhookSink implements EventPlugin, MetricSource {
    */
   async #drain(): Promise<boolean> {
     do {
-      this.#batch ??= this.#waiting.splice(0, this.#options.batchMax)
-      if (!(await this.#call(this.#batch))) return false
+      const batch = (this.#batch ??= this.#batchOf(this.#waiting.splice(0, this.#batchMax)))
+      const outcome = await this.#call(batch)
+      if (outcome === 'failed') return false
+      if (outcome === 'ok') this.#batchMax = Math.min(2 * this.#batchMax, this.#options.batchMax)
+      else if (batch.events.length > 1) {
+        this.#waiting = [...batch.events, ...this.#waiting]
+        this.#batchMax = Math.ceil(batch.events.length / 2)
+      } else if (!(await this.#settleRejected(batch))) return false
       this.#batch = null
-    } while (this.#waiting.length >= (this.#sending.isStopped ? 1 : this.#options.batchMax))
+    } while (this.#waiting.length >= (this.#sending.isStopped ? 1 : this.#batchMax))
     return true
   }
 
-  /** Posts one batch. Returns true if it needs no retry, because it was accepted or permanently rejected. */
-  async #call(events: readonly BrokerEvent[]): Promise<boolean> {
-    // A retried webhook request has the same batch id as the first attempt, so that the receiver can drop duplicates.
-    const body = JSON.stringify({ batch: `${this.#batchPrefix}-${this.#batches}`, events })
+  /** Tries a later event, to tell a bad event from a webhook that rejects all. Returns false if this one must be retried. */
+  async #settleRejected(batch: Batch): Promise<boolean> {
+    if (this.#waiting.length === 0) return false
+    const at = this.#rejectedProbes++ % this.#waiting.length
+    if ((await this.#call(this.#batchOf([this.#waiting[at]!]))) !== 'ok') return false
+    this.#waiting.splice(at, 1)
+    this.#rejectedProbes = 0
+    const outcome = await this.#call(batch)
+    if (outcome !== 'rejected') return outcome === 'ok'
+    this.#failures = 0
+    this.#counts.lost++
+    const fields = { sink: this.name, type: batch.events[0]!.type }
+    this.#logger.warn(fields, 'Webhook rejects one event but accepts others: dropping it')
+    return true
+  }
+
+  #batchOf(events: readonly BrokerEvent[]): Batch {
+    return { id: `${this.#batchPrefix}-${this.#batches++}`, events }
+  }
+
+  /** Posts one batch. `rejected` means that its content may be the cause. */
+  async #call({ id, events }: Batch): Promise<'ok' | 'rejected' | 'failed'> {
     this.#retryAfterMs = 0
     try {
-      const { status, outcome, retryAfterMs } = await this.#client.call(body)
+      const { status, outcome, retryAfterMs } = await this.#client.call(JSON.stringify({ batch: id, events }))
       this.#retryAfterMs = retryAfterMs
-      if (outcome === 'retry') throw new Error(`The webhook returned ${describeStatus(status)}`)
-      this.#batches++
-      this.#failures = 0
-      if (outcome === 'ok') this.#counts.taken += events.length
-      else {
-        this.#counts.lost += events.length
-        this.#logger.warn({ sink: this.name, status, events: events.length }, 'Webhook rejected events: dropping them')
+      if (outcome === 'ok') {
+        this.#failures = 0
+        this.#counts.taken += events.length
+        return 'ok'
       }
-      return true
+      const isRejected = blamesContent(status) && retryAfterMs === 0
+      if (!isRejected || events.length === 1) this.#failed(`The webhook returned ${describeStatus(status)}`)
+      return isRejected ? 'rejected' : 'failed'
     } catch (error) {
-      this.#failures++
-      // To keep a long outage from flooding the log, log only the 1st, 2nd, 4th, 8th, ... failure.
-      if ((this.#failures & (this.#failures - 1)) === 0) {
-        const problem = errorMessage(error)
-        const detail = { sink: this.name, problem, waiting: this.#left }
-        this.#logger.warn(detail, 'Cannot send events to webhook: retrying')
-      }
-      return false
+      this.#failed(errorMessage(error))
+      return 'failed'
     }
+  }
+
+  /** To keep a long outage from flooding the log, logs only the 1st, 2nd, 4th, 8th, ... failure. */
+  #failed(problem: string): void {
+    if ((++this.#failures & (this.#failures - 1)) !== 0) return
+    this.#logger.warn({ sink: this.name, problem, waiting: this.#left }, 'Cannot send events to webhook: retrying')
   }
 
   #pauseMs(): number {

@@ -6,7 +6,7 @@ import { fileRecord } from '../files/records.ts'
 import type { Setting, SettingChange } from '../meta/index.ts'
 import { clusterLimitOf } from './cluster-limits.ts'
 import type { CatalogCopy } from './copy.ts'
-import { type CatalogEntry, type CatalogKind, formerDefaultsIn, keyOf, titleOf } from './kind.ts'
+import { type CatalogEntry, type CatalogKind, formerDefaultsIn, keyOf, limitsOf, titleOf } from './kind.ts'
 
 /** Maximum compare-and-set attempts for one change. Nodes that start together conflict, as each stores its file. */
 const ATTEMPTS_MAX = 16
@@ -58,7 +58,7 @@ export abstract class CatalogChanges<Entry extends CatalogEntry> {
       const files = Object.values(fileRecord(this.#settings.state, this.#kind.section, key)?.files ?? {})
       const unstated = fields.filter((field) => files.every((file) => file[field] === undefined))
       const next = unstated.length === 0 ? stored : this.withCurrentDefaults(stored, unstated)
-      changed = unstated.filter((field) => next[field] !== stored[field])
+      changed = unstated.filter((field) => limitsOf(this.#kind, next)[field] !== limitsOf(this.#kind, stored)[field])
       return this.#withChosenLimits(next)
     })
     if (changed.length > 0) await this.apply(record!)

@@ -26,6 +26,8 @@ export interface CatalogEntry extends Named {
   areLimitsChosen?: true | undefined
 }
 
+type Limits = Readonly<Record<string, unknown>>
+
 export interface CatalogKind<Entry extends CatalogEntry> {
   /** Names the kind in messages and log fields, such as `stream`. */
   noun: string
@@ -38,7 +40,9 @@ export interface CatalogKind<Entry extends CatalogEntry> {
    * The limits that releases up to 0.8.0 stored in a record that stated none. Such a record does not show whether they were
    * chosen, so they are replaced once, with today's defaults. Those delete no message.
    */
-  formerDefaults?: Partial<Entry>
+  formerDefaults?: Limits
+  /** Returns a record's limits under the names of `formerDefaults`. By default, they are fields of the record. */
+  limitsOf?(record: Entry): Limits
   /** Returns what to keep of a deleted record. By default, all of it. */
   tombstoneOf?(record: Entry): Entry
   encode(record: Entry): Uint8Array
@@ -51,13 +55,14 @@ export function keyOf({ tenant, name }: Named): string {
 }
 
 /** Returns the fields of a record that have a former default, and are not known to be chosen. */
-export function formerDefaultsIn<Entry extends CatalogEntry>(
-  kind: CatalogKind<Entry>,
-  record: Entry,
-): (keyof Entry & string)[] {
+export function formerDefaultsIn<Entry extends CatalogEntry>(kind: CatalogKind<Entry>, record: Entry): string[] {
   if (kind.formerDefaults === undefined || record.areLimitsChosen) return []
-  const fields = Object.keys(kind.formerDefaults) as (keyof Entry & string)[]
-  return fields.filter((field) => record[field] === kind.formerDefaults![field])
+  const limits = limitsOf(kind, record)
+  return Object.keys(kind.formerDefaults).filter((field) => limits[field] === kind.formerDefaults![field])
+}
+
+export function limitsOf<Entry extends CatalogEntry>(kind: CatalogKind<Entry>, record: Entry): Limits {
+  return kind.limitsOf?.(record) ?? (record as object as Limits)
 }
 
 /** Returns the noun for the start of a sentence. */

@@ -12,19 +12,27 @@ const READS_MAX = 8
  * if the read failed or took too long. One range without a quorum thus does not hide the status of the other
  * connectors.
  */
-export async function readBacklogs(
+export function readBacklogs(
   control: Pick<ConnectorControl, 'backlogs'>,
   connectors: readonly Pick<ConnectorView, 'tenant' | 'name'>[],
   clock: Clock,
 ): Promise<(Backlog[] | null)[]> {
-  const results: (Backlog[] | null)[] = connectors.map(() => null)
+  return readEach(connectors, ({ tenant, name }) => control.backlogs(tenant, name), clock)
+}
+
+/** Reads one value for each connector, within the same time and with the same null results as {@link readBacklogs}. */
+export async function readEach<Named, Value>(
+  connectors: readonly Named[],
+  read: (connector: Named) => Promise<Value>,
+  clock: Clock,
+): Promise<(Value | null)[]> {
+  const results: (Value | null)[] = connectors.map(() => null)
   let next = 0
   const readRemaining = async () => {
     while (next < connectors.length) {
       const index = next++
-      const { tenant, name } = connectors[index]!
       try {
-        results[index] = await control.backlogs(tenant, name)
+        results[index] = await read(connectors[index]!)
       } catch (error) {
         if (!(error instanceof BrokerError)) throw error
       }

@@ -10,7 +10,13 @@ import {
   restoreDefinition,
 } from '../../connectors/definition.ts'
 import { parseFormerRules, redactRules } from '../../connectors/manager/former-rules.ts'
-import { CONNECTORS_SECTION, decodeRecord, recordKey, toStoredJson } from '../../connectors/manager/records.ts'
+import {
+  CONNECTORS_SECTION,
+  decodeRecord,
+  recordKey,
+  toStoredJson,
+  withoutFormerLimits,
+} from '../../connectors/manager/records.ts'
 import { hasDerivedSession } from '../../connectors/mqtt/client-id.ts'
 import type { RestorePart } from '../../inbox/index.ts'
 import type { Setting } from '../../kv/meta/index.ts'
@@ -124,7 +130,8 @@ async function restoreConnector({ parts, options, report }: RestoreStep, record:
     }
     return report.add(record, 'restored')
   }
-  const isSame = isDeepStrictEqual(stored.definition, definition)
+  // A backup of an earlier release has the default limits of its time.
+  const isSame = isDeepStrictEqual(withoutFormerLimits(stored.definition), withoutFormerLimits(definition))
   const hasSameQueues =
     stored.definition.type === definition.type && stored.definition.partitions === definition.partitions
   if (isSame || (hasSameQueues && options.redirectBacklog?.includes(key))) {

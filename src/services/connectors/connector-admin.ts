@@ -5,17 +5,22 @@ import { isMapping } from '../../base/options/mapping.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
 import type { ConnectorControl, ConnectorView } from '../../connectors/contract.ts'
+import { isConnectorName } from '../../connectors/definition.ts'
 import { ruleFilterWarnings } from '../../connectors/filter-warnings.ts'
 import { kindOf } from '../../connectors/kinds.ts'
+import { deadLetterKey } from '../../connectors/queue/dead-letters.ts'
+import type { DeadLetterClient } from '../../inbox/index.ts'
 import type { TenantId } from '../../model/ids.ts'
+import type { DeadLetterSource } from '../dead-letters/admin.ts'
 import { withWarnings } from '../typing-warnings.ts'
-import { readBacklogs } from './backlogs.ts'
+import { readBacklogs, readEach } from './backlogs.ts'
 import type { DELETED, TESTED, UPDATED } from './schemas.ts'
 import type { ConnectorsClient } from './service.ts'
 import { type ConnectorDetail, type ConnectorList, connectorInfo, totalBacklog } from './views.ts'
 
 export interface ConnectorAdminParts {
   control: ConnectorControl
+  deadLetters: Pick<DeadLetterClient, 'isEnabled' | 'count' | 'remove'>
   nodes: Pick<ConnectorsClient, 'all' | 'self'>
   names: Pick<NodeNames, 'of'>
   clock: Clock
@@ -34,6 +39,8 @@ export type ConnectorUpdated = Static<typeof UPDATED>
 export type ConnectorDeleted = Static<typeof DELETED>
 
 export type ConnectorTest = Static<typeof TESTED>
+
+const OVERTAKEN = 'The retried messages arrive after later ones of their topics, and with new ids.'
 
 /** The operator's view of the connectors: their definitions together with their live state on all nodes. */
 export class ConnectorAdmin {
@@ -72,20 +79,40 @@ export class ConnectorAdmin {
     return await this.#detail(view)
   }
 
-  /** Deletes a connector. Without `force`, it fails with CONFLICT unless the backlog is known to be empty. */
+  /** Deletes a connector. Without `force`, it fails with CONFLICT unless it is known to have no backlog and no dead letters. */
   async delete(request: ConnectorRequest, force: boolean): Promise<ConnectorDeleted> {
-    const { control, clock } = this.#parts
+    const { control, deadLetters, clock } = this.#parts
     const { tenant, name } = request
-    const [backlogs = null] = await readBacklogs(control, [await control.get(tenant, name)], clock)
-    const discarded = backlogs === null ? null : totalBacklog(backlogs).messages
+    const views = [await control.get(tenant, name)]
+    const [[backlogs = null], [dead = null]] = await Promise.all([
+      readBacklogs(control, views, clock),
+      this.#countDeadLetters(views),
+    ])
+    const discarded = backlogs === null || dead === null ? null : totalBacklog(backlogs).messages + dead
     if (discarded !== 0 && !force) {
-      const backlog = discarded === null ? 'cannot be read' : `is not empty (messages: ${discarded})`
+      const backlog =
+        discarded === null
+          ? 'cannot be read'
+          : `is not empty (messages: ${discarded}${dead ? `, of which dead letters: ${dead}` : ''})`
       const message = `The backlog of connector "${name}" ${backlog}: retry later, or discard it with force=true (--yes)`
       throw new BrokerError('CONFLICT', message)
     }
     await control.delete(tenant, name)
+    // A dead letter that was stored after the count is kept, unless the caller accepts a loss.
+    if (force) await deadLetters.remove(deadLetterKey(request))
     this.#log(request, 'Connector deleted', { discarded })
     return { tenant, name, discarded }
+  }
+
+  /** Dead letters can outlive their connector, as after a restore that skips it. They can then be listed and deleted. */
+  async deadLettersOf(tenant: TenantId, name: string): Promise<DeadLetterSource> {
+    const { control, deadLetters } = this.#parts
+    const key = deadLetterKey({ tenant, name })
+    await control.get(tenant, name).catch(async (error: unknown) => {
+      if (!isConnectorName(name) || (await deadLetters.count(key)) === 0) throw error
+    })
+    const redeliver: DeadLetterSource['redeliver'] = (letter) => control.retryDeadLetter(tenant, name, letter)
+    return { key, label: `connector "${name}"`, redeliver, retryWarning: OVERTAKEN }
   }
 
   /**
@@ -115,13 +142,27 @@ export class ConnectorAdmin {
     selection: { tenant: TenantId | null; name: string | null },
   ): Promise<ConnectorList> {
     const { control, nodes, names, clock } = this.#parts
-    const [{ answers, silent }, backlogs] = await Promise.all([
+    const [{ answers, silent }, backlogs, deadLetters] = await Promise.all([
       nodes.all((node) => node.listLocalPartitions(selection)),
       readBacklogs(control, views, clock),
+      this.#countDeadLetters(views),
     ])
     const running = new Map(answers.map(({ node, answer }) => [node.id, answer.partitions]))
     const reports = { running, nameOf: (node: string) => names.of(node) }
-    return { connectors: views.map((view, index) => connectorInfo(view, backlogs[index] ?? null, reports)), silent }
+    const connectors = views.map((view, index) => ({
+      ...connectorInfo(view, backlogs[index] ?? null, reports),
+      storedDeadLetters: deadLetters[index] ?? null,
+    }))
+    return { connectors, silent }
+  }
+
+  #countDeadLetters(views: readonly ConnectorView[]): Promise<(number | null)[]> {
+    const { deadLetters, clock } = this.#parts
+    return readEach(
+      views,
+      (view) => (deadLetters.isEnabled ? deadLetters.count(deadLetterKey(view)) : Promise.resolve(0)),
+      clock,
+    )
   }
 
   #log({ tenant, name, by }: ConnectorRequest, event: string, fields: object = {}): void {

@@ -3,6 +3,8 @@ import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Backlog, ConnectorControl, ConnectorView, PartitionStatus } from '../../connectors/contract.ts'
+import { backlogLimitsOf, type CommonOptions } from '../../connectors/options.ts'
+import { NO_LIMIT } from '../../model/queue-limits.ts'
 import { readBacklogs } from './backlogs.ts'
 import type { ConnectorsClient } from './service.ts'
 
@@ -127,7 +129,7 @@ function collectPartition(sink: MetricSink, status: PartitionStatus): void {
  */
 function collectConnector(sink: MetricSink, connector: ConnectorView, backlogs: Backlog[] | null | undefined): void {
   const labels = { tenant: connector.tenant, connector: connector.name }
-  const { messagesMax, bytesMax } = connector.definition.backlog as { messagesMax: number; bytesMax: number }
+  const { messagesMax, bytesMax } = backlogLimitsOf(connector.definition.backlog as CommonOptions['backlog'])
   sink.gauge(
     'flockmq_connector_partitions',
     'Configured number of partitions of the connector.',
@@ -138,13 +140,14 @@ function collectConnector(sink: MetricSink, connector: ConnectorView, backlogs: 
     },
   )
   sink.gauge('flockmq_connector_paused', '1 while the connector is paused.', connector.paused ? 1 : 0, labels)
-  sink.gauge(
-    'flockmq_connector_backlog_limit_messages',
-    'Maximum messages in the backlog of one partition.',
-    messagesMax,
-    labels,
-  )
-  sink.gauge('flockmq_connector_backlog_limit_bytes', 'Maximum size of the backlog of one partition.', bytesMax, labels)
+  if (messagesMax < NO_LIMIT) {
+    const help = 'Maximum messages in the backlog of one partition. Absent without a limit.'
+    sink.gauge('flockmq_connector_backlog_limit_messages', help, messagesMax, labels)
+  }
+  if (bytesMax < NO_LIMIT) {
+    const help = 'Maximum size of the backlog of one partition. Absent without a limit.'
+    sink.gauge('flockmq_connector_backlog_limit_bytes', help, bytesMax, labels)
+  }
   if (backlogs === undefined) return
   sink.gauge(
     'flockmq_connector_backlog_readable',

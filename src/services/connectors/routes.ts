@@ -3,15 +3,17 @@ import { route } from '../../api/define-route.ts'
 import type { ApiRequest } from '../../api/routes.ts'
 import { object } from '../../api/schema.ts'
 import type { TenantId } from '../../model/ids.ts'
+import type { DeadLetterAdmin } from '../dead-letters/admin.ts'
+import { deadLetterRoutes } from '../dead-letters/routes.ts'
 import type { ConnectorAdmin, ConnectorRequest } from './connector-admin.ts'
 import { CONNECTOR, CONNECTORS, DEFINITION, DELETED, NAME, TESTED, TYPES, UPDATED } from './schemas.ts'
 import { listConnectorTypes } from './views.ts'
 
 /**
- * The HTTP API routes for connectors. A tenant's token can only read them: every change decides which addresses the
+ * The HTTP API routes for connectors. A tenant's token can only read them, and manage their dead letters. Any other change decides which addresses the
  * broker connects to, or which messages leave it, and so needs a cluster-wide token.
  */
-export function connectorRoutes(admin: ConnectorAdmin) {
+export function connectorRoutes(admin: ConnectorAdmin, deadLetters: DeadLetterAdmin) {
   return [
     route('GET /connector-types', {
       role: 'read',
@@ -64,8 +66,8 @@ export function connectorRoutes(admin: ConnectorAdmin) {
       role: 'admin',
       clusterWide: true,
       tag: 'connectors',
-      summary: 'Delete a connector. Without `force`, its backlog must be empty.',
-      query: { force: Type.Boolean({ default: false, description: 'Discard the messages in the backlog.' }) },
+      summary: 'Delete a connector. Without `force`, it must have no backlog and no dead letters.',
+      query: { force: Type.Boolean({ default: false, description: 'Discard the backlog and the dead letters.' }) },
       result: DELETED,
       handle: (request) => admin.delete(targetOf(request), request.query.force === true),
     }),
@@ -94,6 +96,12 @@ export function connectorRoutes(admin: ConnectorAdmin) {
       body: object({ definition: Type.Optional(DEFINITION) }),
       result: TESTED,
       handle: (request) => admin.test(targetOf(request), request.body.definition),
+    }),
+    ...deadLetterRoutes('/tenants/{tenant}/connectors/{name}/dead-letters', {
+      tag: 'connectors',
+      what: 'the messages that a connector could not deliver',
+      admin: deadLetters,
+      find: ({ tenant, name }) => admin.deadLettersOf(tenant, name),
     }),
   ]
 }

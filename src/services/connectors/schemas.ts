@@ -91,7 +91,7 @@ const PROGRESS = {
   ),
   sent: field('integer', 'Messages that the external system has acknowledged since the partition started on its node.'),
   received: field('integer', 'Messages received from the external system since the partition started on its node.'),
-  deadLetters: field('integer', 'Messages rejected permanently since the partition started on its node.'),
+  deadLetters: field('integer', 'Messages that became dead letters since the partition started on its node.'),
   retries: field('integer', 'Failures retried since the partition started on its node.'),
   sessionsLost: field(
     'integer',
@@ -116,6 +116,10 @@ const INFO = {
   version: field('integer', 'Version of the connector. It increases with every change.'),
   paused: field('boolean'),
   ...PROGRESS,
+  storedDeadLetters: orNull(
+    'integer',
+    'The dead letters that wait for a retry. Null if they could not be counted in time.',
+  ),
   partitions: list(PARTITION),
   definition: refine(DEFINITION, { description: 'The definition with all defaults. Secrets are masked.' }),
 }
@@ -147,7 +151,10 @@ export const TYPES = object({ types: list(KIND) })
 export const DELETED = object({
   tenant: TEXT,
   name: NAME,
-  discarded: orNull('integer', 'Messages that were in the backlog. Null if it could not be read.'),
+  discarded: orNull(
+    'integer',
+    'Messages that were in the backlog, and dead letters. Null if they could not be counted.',
+  ),
 })
 export const TESTED = object({
   ok: field('boolean'),

@@ -44,7 +44,7 @@ export function connectorInfo(
   view: ConnectorView,
   backlogs: readonly Backlog[] | null,
   reports: NodeReports,
-): ConnectorInfo {
+): Omit<ConnectorInfo, 'storedDeadLetters'> {
   const { tenant, name, type, source, version, paused, definition } = view
   const partitions = view.nodes.map((_, index) => partitionInfo(view, index, backlogs?.[index] ?? null, reports))
   const total = (count: (partition: PartitionInfo) => number) => partitions.reduce((sum, each) => sum + count(each), 0)

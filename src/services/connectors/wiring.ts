@@ -1,5 +1,6 @@
 import type { ConnectorControl } from '../../connectors/contract.ts'
 import type { NodeParts } from '../../node/wiring/parts.ts'
+import { DeadLetterAdmin } from '../dead-letters/admin.ts'
 import { ConnectorAdmin } from './connector-admin.ts'
 import { ConnectorMetrics } from './metrics.ts'
 import { connectorRoutes } from './routes.ts'
@@ -19,9 +20,12 @@ export function startConnectorStatus(
 export function wireConnectors({
   cluster,
   connectors: { control },
+  services,
   clock,
   log,
 }: NodeParts & { connectors: { control: ConnectorControl } }) {
   const nodes = cluster.services.client(CONNECTORS_SERVICE)
-  return connectorRoutes(new ConnectorAdmin({ control, nodes, names: cluster.names, clock, log }))
+  const { deadLetters } = services.parts.inbox
+  const admin = new ConnectorAdmin({ control, deadLetters, nodes, names: cluster.names, clock, log })
+  return connectorRoutes(admin, new DeadLetterAdmin(deadLetters, clock))
 }

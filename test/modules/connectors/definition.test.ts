@@ -133,7 +133,7 @@ describe('a stored record', () => {
       declaredBy: ['n1'],
       definition,
     })
-    expect(Buffer.from(encodeRecord(record))).toEqual(stored(definition))
+    expect(Buffer.from(encodeRecord(record))).toEqual(stored({ ...definition, deadLetterPause: undefined }))
   })
 
   test('is not run if this release cannot read it', () => {

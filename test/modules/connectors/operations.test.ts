@@ -63,7 +63,7 @@ test('the backlog is delivered after its filter was changed, and the command say
   await until(() => expect(received).toEqual([...expected, 'site/other/new/t later']))
 })
 
-test('an inbound message that is too large is counted, and one over the retained quota does not block', async () => {
+test('an inbound message that is too large or over the retained quota is a dead letter, and does not block', async () => {
   received.length = 0
   await create('in', { in: [{ filter: 'in/#' }] })
   await there.publishAsync('in/large', Buffer.alloc(2_000_000), { qos: 1 })
@@ -73,8 +73,18 @@ test('an inbound message that is too large is counted, and one over the retained
   await there.publishAsync('in/c', 'third', { qos: 1 })
   const expected = ['$dead-letter/in second', 'in/a first', 'in/c third']
   await until(() => expect(received.toSorted()).toEqual(expected))
-  expect(await call('/metrics')).toMatch(/^flockmq_messages_dropped_total\{.*reason="too-large".*\} 1$/m)
-  expect(JSON.parse(await call(`${CONNECTORS}/in`))).toMatchObject({ deadLetters: 1, retries: 0 })
+  expect(JSON.parse(await call(`${CONNECTORS}/in`))).toMatchObject({ storedDeadLetters: 2, retries: 0 })
+  expect(JSON.parse(await call(`${CONNECTORS}/in/dead-letters`)).deadLetters).toMatchObject([
+    { reason: 'unpublishable', message: { topic: 'in/large', bytes: 2_000_000 } },
+  ])
+  expect(JSON.parse(await call(`${CONNECTORS}/in/dead-letters?after=1`)).deadLetters).toMatchObject([
+    { reason: 'unpublishable', message: { topic: 'in/b', retain: true } },
+  ])
+  await here.publishAsync('in/a', '', { qos: 1, retain: true })
+  const retry = async () => JSON.parse(await call(`${CONNECTORS}/in/dead-letters/retry`, 'POST'))
+  expect((await until(retry)).warnings.at(-1)).toContain('Some dead letters were kept')
+  await until(() => expect(received).toContain('in/b second'))
+  expect(JSON.parse(await call(`${CONNECTORS}/in`))).toMatchObject({ storedDeadLetters: 1 })
 })
 
 test('a restored backlog is delivered by the rule that an update had removed', async () => {

@@ -27,7 +27,7 @@ function setup(given: Partial<SinkOptions>, clock = new ManualClock()) {
 
 /** Starts a webhook that responds with `status`, which a test may change. With 0, it drops the connection. */
 async function webhook() {
-  const hook = { status: 200, answer: '', headers: {}, calls: [] as string[], url: '' }
+  const hook = { status: 200, answer: '', headers: {}, rejects: [] as string[], calls: [] as string[], url: '' }
   const server = createServer(async (request, response) => {
     const chunks: Buffer[] = []
     for await (const chunk of request) chunks.push(chunk as Buffer)
@@ -37,6 +37,7 @@ async function webhook() {
     }
     hook.calls.push(`${batch.split('-')[1]}: ${events.map(({ clientId }) => clientId).join(' ')}`)
     if (hook.status === 0) request.socket.destroy()
+    else if (events.some(({ clientId }) => hook.rejects.includes(clientId))) response.writeHead(422).end()
     else response.writeHead(hook.status, hook.headers).end(hook.answer)
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
@@ -46,6 +47,13 @@ async function webhook() {
   })
   hook.url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/events`
   return hook
+}
+
+function advanceUntil(clock: ManualClock, check: () => void): Promise<unknown> {
+  return until(() => {
+    clock.advance(2_000)
+    check()
+  })
 }
 
 test('a webhook gets events in ordered batches, and each batch is retried until it is accepted', async () => {
@@ -116,17 +124,33 @@ test('an accepted batch is not sent again, however large the response is', async
   expect(hook.calls).toEqual(['0: a', '1: b', '1: b'])
 })
 
-test('events that a webhook rejects, or has not accepted at shutdown, are counted as lost', async () => {
+test.each([400, 401, 403, 404, 405, 410, 413, 422])('no event is lost while a webhook returns %i', async (status) => {
   const hook = await webhook()
-  hook.status = 400
-  const { sink, connected, count, logger } = setup({ type: 'webhook', url: hook.url, batchMax: 1 })
-  connected('a')
-  await until(() => expect(count('lost')).toBe(1))
-  expect(logger.lines).toMatchObject([{ fields: { status: 400 }, message: 'Webhook rejected events: dropping them' }])
+  hook.status = status
+  const { clock, connected, count } = setup({ type: 'webhook', url: hook.url, batchMax: 4 })
+  for (const client of 'abcdef') connected(client)
+  await advanceUntil(clock, () => expect(hook.calls.length).toBeGreaterThan(5))
+  hook.status = 200
+  await advanceUntil(clock, () => expect(count('taken')).toBe(6))
+  expect(count('lost')).toBe(0)
+})
+
+test('only an event that a webhook rejects while it accepts others is dropped', async () => {
+  const hook = await webhook()
+  hook.rejects = ['b', 'c']
+  const { clock, connected, count, logger } = setup({ type: 'webhook', url: hook.url, batchMax: 6 })
+  for (const client of 'abcdef') connected(client)
+  await advanceUntil(clock, () => expect([count('taken'), count('lost')]).toEqual([4, 2]))
+  expect(logger.lines.at(-1)?.message).toBe('Webhook rejects one event but accepts others: dropping it')
+})
+
+test('events that a webhook has not accepted at shutdown are counted as lost', async () => {
+  const hook = await webhook()
   hook.status = 0
-  connected('b')
+  const { sink, connected, count } = setup({ type: 'webhook', url: hook.url, batchMax: 1 })
+  connected('a')
   await (sink as { stop?(): Promise<void> }).stop?.()
-  expect([count('taken'), count('lost')]).toEqual([0, 2])
+  expect([count('taken'), count('lost')]).toEqual([0, 1])
 })
 
 /** Records what a topic sink publishes, as `tenant topic client`. */

@@ -158,6 +158,13 @@ test('rejected batches are dropped and counted', async () => {
   expect(refused.told).toHaveLength(1)
 })
 
+test('batches are kept while the credentials are refused', async () => {
+  const influx = Object.assign(await database(), { status: 401 })
+  const { count } = pushTo(influx.url)
+  await influx.until(3)
+  expect([count('sent'), count('lost')]).toEqual([0, 0])
+})
+
 test('a redirect is not a success, and Retry-After delays the next attempt', async () => {
   const influx = Object.assign(await database(), { status: 302, headers: { location: '/login', 'retry-after': '77' } })
   const { count, told, delays } = pushTo(influx.url)

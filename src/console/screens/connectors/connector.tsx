@@ -20,6 +20,7 @@ import {
   Text,
   Time,
 } from '../../ui/index.ts'
+import { DeadLetters } from '../dead-letters/dead-letters.tsx'
 import { type Connector, isFailing, PauseButton, State } from './status.tsx'
 import { type Tested, TestResult } from './test-result.tsx'
 
@@ -123,9 +124,9 @@ function Status({ connector }: { connector: Connector }): VNode {
         <Stat label="Received" value={formatCount(connector.received)} hint="Published here" />
         <Stat
           label="Dead letters"
-          value={formatCount(connector.deadLetters)}
-          hint="Rejected permanently"
-          tone={connector.deadLetters > 0 ? 'warn' : undefined}
+          value={formatCount(connector.storedDeadLetters)}
+          hint="Waiting for a retry"
+          tone={connector.storedDeadLetters ? 'warn' : undefined}
         />
         <Stat
           label="Dropped"
@@ -142,6 +143,14 @@ function Status({ connector }: { connector: Connector }): VNode {
           />
         )}
       </div>
+      {connector.storedDeadLetters !== 0 && (
+        <DeadLetters
+          path="/tenants/{tenant}/connectors/{name}/dead-letters"
+          tenant={connector.tenant}
+          name={connector.name}
+          description="Messages that the connector could not deliver. A retry sends them after later messages of their topics."
+        />
+      )}
       <Card flush title="Partitions" description="Counters restart when a partition starts on a node.">
         <Table
           label="Partitions"
@@ -204,10 +213,11 @@ function routesOf({ definition, target }: Connector): { direction: string; from:
   ]
 }
 
-function confirmDelete({ tenant, name, backlog }: Connector): void {
+function confirmDelete({ tenant, name, backlog, storedDeadLetters }: Connector): void {
   // If the user was shown that the connector has no queued messages, delete it without `force`. The API then refuses
   // the deletion if messages have been queued in the meantime.
-  const force = backlog?.messages !== 0
+  const force = backlog?.messages !== 0 || storedDeadLetters !== 0
+  const dead = storedDeadLetters ? `, with ${plural(storedDeadLetters, 'dead letter')}` : ''
   const lost =
     backlog === null ? 'Its backlog cannot be read, and' : `Its backlog of ${plural(backlog.messages, 'message')}`
   confirmAction({
@@ -217,7 +227,7 @@ function confirmDelete({ tenant, name, backlog }: Connector): void {
       </>
     ),
     message: force
-      ? `${lost} is discarded. This cannot be undone.`
+      ? `${lost} is discarded${dead}. This cannot be undone.`
       : 'Its backlog is empty. Its definition and secrets are deleted.',
     action: 'Delete connector',
     ...(force && { typed: name }),

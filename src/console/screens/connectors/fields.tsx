@@ -17,7 +17,10 @@ interface FieldsProps {
 const SECTIONS: readonly (readonly [string, RegExp])[] = [
   ['TLS', /^tls\./],
   ['Broker events', /^events\./],
-  ['Backlog, retries and rate limits', /^(partitions|backlog|retry|rate|timeoutMs|deadLetterTopic|attemptsMax)\b/],
+  [
+    'Backlog, retries and rate limits',
+    /^(partitions|backlog|retry|rate|timeoutMs|deadLetterTopic|deadLetterPause|attemptsMax)\b/,
+  ],
   ['Other options', /./],
 ]
 const RULE_TITLES: Readonly<Record<string, string>> = { out: 'Outbound messages', in: 'Inbound messages' }
@@ -33,6 +36,7 @@ const LABELS: Readonly<Record<string, string>> = {
   'backlog.messagesMax': 'Maximum backlog messages',
   'backlog.bytesMax': 'Maximum backlog size',
   'backlog.whenFull': 'When the backlog is full',
+  deadLetterPause: 'Pause if every message is rejected',
   'retry.delayMsMin': 'First retry delay (ms)',
   'retry.delayMsMax': 'Maximum retry delay (ms)',
   'rate.messagesPerSecond': 'Messages per second',

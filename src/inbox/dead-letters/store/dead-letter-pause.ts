@@ -5,19 +5,17 @@
  * `aside-jobs.ts` has the jobs that use up their attempts meanwhile.
  */
 
+import { nextPauseMs } from '../../../model/dead-letter-pause.ts'
 import type { SharedGroupRecord } from '../../groups/store/group-record.ts'
 import type { Status } from '../../store/command.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import type { DeadLetterPauseCommand } from './types.ts'
 
-const FIRST_PAUSE_MS = 60_000
-const PAUSE_MS_MAX = 3_600_000
-
 /** Returns whether a delivery of this age may make a dead letter. If so, a pause of twice the previous length begins. */
 export function beginPause(group: SharedGroupRecord, ageMs: number, nowMs: number): boolean {
   const { pauseMs: previousMs = 0, pausedUntilMs = 0 } = group.extension ?? {}
   if (nowMs - ageMs < pausedUntilMs) return false
-  const pauseMs = Math.min(2 * previousMs || FIRST_PAUSE_MS, PAUSE_MS_MAX)
+  const pauseMs = nextPauseMs(previousMs)
   group.extension = { ...group.extension, pauseMs, pausedUntilMs: Math.ceil(nowMs) + pauseMs }
   return true
 }

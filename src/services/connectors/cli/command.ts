@@ -15,6 +15,7 @@ import { confirmLoss } from '../../../cli/prompt.ts'
 import { formatLine } from '../../../cli/table.ts'
 import { topCommand } from '../../../cli/top-commands.ts'
 import { KIND_LABELS } from '../../../connectors/kinds.ts'
+import { addDeadLetters } from '../../dead-letters/cli/dead-letters.ts'
 import { readDefinition } from './file.ts'
 import { type ConnectorDetail, type ConnectorList, formatConnector, formatConnectors } from './tables.ts'
 
@@ -64,14 +65,21 @@ export function addConnectors(program: Command, finish: Finish) {
   )
   const deleteCommand = addNamed(
     'delete',
-    'Delete a connector. Asks for confirmation if it has a backlog.',
+    'Delete a connector. Asks for confirmation if it has a backlog or dead letters.',
     'hook',
     'hook --yes',
-  ).option('--yes', 'discard the backlog without asking')
+  ).option('--yes', 'discard the backlog and the dead letters without asking')
   deleteCommand.action(async (name, flags) => finish(await deleteConnector(name, flags)))
   addNamed('test', "Check that a connector's external system is reachable. Nothing is stored.", 'hook', 'hook hook.yml')
     .argument('[file]', `${FILE_HELP} (default: the stored definition)`)
     .action(async (name, file, _flags, own) => finish(await test(name, file, withTenantChoice(own))))
+  addDeadLetters(parent, finish, {
+    path: '/tenants/{tenant}/connectors/{name}/dead-letters',
+    noun: 'connector',
+    what: 'the messages that a connector could not deliver',
+    help: { tenant: TENANT_HELP, name: 'connector name' },
+    example: 'hook',
+  })
   return { list: parent, delete: deleteCommand }
 }
 
@@ -144,9 +152,10 @@ async function deleteConnector(name: string, flags: FlagsOf<typeof addConnectors
  * Asks the user to confirm that deleting a connector will discard its queued messages. Returns true if the user agrees,
  * and false if there are no such messages. Throws if the user declines or cannot be asked.
  */
-async function confirmDiscard({ name, backlog }: ConnectorDetail): Promise<boolean> {
-  if (backlog?.messages === 0) return false
-  await confirmLoss(`Deleting connector ${name} discards ${describeBacklog(backlog?.messages ?? null)}`)
+async function confirmDiscard({ name, backlog, storedDeadLetters }: ConnectorDetail): Promise<boolean> {
+  const messages = backlog === null || storedDeadLetters === null ? null : backlog.messages + storedDeadLetters
+  if (messages === 0) return false
+  await confirmLoss(`Deleting connector ${name} discards ${describeBacklog(messages)}`)
   return true
 }
 

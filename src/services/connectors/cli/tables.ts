@@ -26,7 +26,10 @@ export function formatConnectors({ connectors, silent }: ConnectorList, nowMs: n
     .map(({ tenant, name, sessionsLost }) =>
       formatLine(`warning: ${tenant}/${name}: sessions lost: ${sessionsLost} ${SESSIONS_LOST}`),
     )
-  return formatTable([header, ...rows], NUMBERS) + losses.join('') + formatUnreachableNodes(silent)
+  const dead = connectors
+    .filter(({ storedDeadLetters }) => storedDeadLetters)
+    .map((each) => formatLine(`warning: ${each.tenant}/${each.name}: dead letters: ${describeDeadLetters(each)}`))
+  return formatTable([header, ...rows], NUMBERS) + [...dead, ...losses].join('') + formatUnreachableNodes(silent)
 }
 
 /** @param nowMs the current Unix time in ms */
@@ -42,6 +45,7 @@ export function formatConnector(connector: ConnectorDetail, nowMs: number): stri
       backlog === null ? 'cannot be read; check `flockmq ranges`' : `${messages} (${formatBytes(backlog.bytes)})`,
     ],
     ['oldest', oldest],
+    ...(connector.storedDeadLetters ? [['dead letters', describeDeadLetters(connector)]] : []),
     ...(connector.sessionsLost > 0 ? [['sessions lost', `${connector.sessionsLost} ${SESSIONS_LOST}`]] : []),
     ['last error', formatError(lastError, nowMs)],
   ])
@@ -71,6 +75,11 @@ export function formatConnector(connector: ConnectorDetail, nowMs: number): stri
     .map((each) => formatLine(`partition ${each.partition} failed ${formatError(each.lastError, nowMs)}`))
   const table = formatTable([header, ...rows], NUMBERS) + errors.join('') + formatUnreachableNodes(silent)
   return `${summary}\n${table}\n${formatDefinition(connector)}`
+}
+
+function describeDeadLetters({ tenant, name, storedDeadLetters }: ConnectorInfo): string {
+  const scope = tenant === 'default' ? '' : ` --tenant ${tenant}`
+  return `${storedDeadLetters} (see \`flockmq connectors dead-letters list ${name}${scope}\`)`
 }
 
 /** Formats a connector's definition as YAML, omitting the keys that are not set. */

@@ -44,17 +44,19 @@ test.each(['publish', 'set'])(
   'a rule that returns dead letters to their topic with %s causes no loop',
   async (action) => {
     const { url } = await startEndpoint(() => [422])
-    const hook = { type: 'http', url, out: [{ filter: 'alarms' }] } as const
+    const hook = { type: 'http', url, out: [{ filter: 'alarms' }], deadLetterPause: false } as const
     const rules = [{ name: 'again', filter: '$dead-letter/#', [action]: { topic: 'alarms' } }]
-    const sinks = { drops: { type: 'topic', types: ['message.dropped'] } } as const
-    const broker = await startBroker({ connectors: { a: hook, b: hook }, rules, plugins: { sinks } })
+    const broker = await startBroker({ connectors: { a: hook, b: hook }, rules })
     onTestFinished(() => broker.stop())
     const seen: string[] = []
     await broker.subscribe('alarms', () => seen.push('alarm'))
-    await broker.subscribe('$events/#', ({ payload }) => seen.push(JSON.parse(String(payload)).detail.reason))
     await broker.publish('alarms', 'bad', { qos: 1 })
-    // Each connector rejects the original, and then the other's dead letter.
-    await until(() => expect(seen.length).toBeGreaterThanOrEqual(5))
-    expect(seen.toSorted()).toEqual(['alarm', 'alarm', 'alarm', 'undeliverable', 'undeliverable'])
+    // Each connector rejects the original, and then the other's notification.
+    const api = `http://127.0.0.1:${new URL(broker.addresses.api!).port}/api/v1`
+    const settled = { storedDeadLetters: 2, backlog: { messages: 0 } }
+    await until(async () =>
+      expect(await (await fetch(`${api}/connectors`)).json()).toMatchObject({ connectors: [settled, settled] }),
+    )
+    expect(seen).toEqual(['alarm', 'alarm', 'alarm'])
   },
 )

@@ -122,6 +122,7 @@ export class FakeCluster {
           this.queues.delete(id)
         },
         backlog: async () => ({ messages: this.queued, bytes: 0, oldestAgeMs: null, dropped: 0 }),
+        retryDeadLetter: async () => {},
         setConnectors: () => {},
       },
       startRunner: (connector, partition) => {

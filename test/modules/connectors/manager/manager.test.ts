@@ -217,7 +217,7 @@ describe('connectors from the configuration', () => {
     const stored = async () => (await control.get(TENANT, 'hook')).definition
     expect(await stored()).toMatchObject({
       url: OTHER.url,
-      backlog: { messagesMax: 1_000_000, whenFull: 'backpressure' },
+      backlog: { messagesMax: 1_000_000_000, whenFull: 'backpressure' },
     })
     cluster.nodes.get('n1' as NodeId)!.manager.reconfigure({ hook: parseDefinition(lower) })
     await cluster.run()

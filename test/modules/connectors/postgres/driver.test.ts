@@ -117,6 +117,33 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', () => {
     )
   })
 
+  test('a value that does not fit its column is a dead letter, and a column that refuses all pauses', async () => {
+    await db.query('CREATE TABLE readings (n int)')
+    const out = [{ filter: 't', table: 'readings', columns: { n: 'payload.n' } }]
+    const broker = await startBroker({ connectors: { db: { type: 'postgres', url: db.url, out, retry } } })
+    onTestFinished(() => broker.stop())
+    const path = `http://127.0.0.1:${new URL(broker.addresses.api!).port}/api/v1/tenants/default/connectors/db`
+    const call = async (rest = '', method = 'GET') => JSON.parse(await (await fetch(path + rest, { method })).text())
+    const publish = (...values: number[]) =>
+      Promise.all(values.map((n) => broker.publish('t', `{"n":${n}}`, { qos: 1 })))
+    await publish(20, 21.5, 22)
+    await until(async () => expect(await call()).toMatchObject({ sent: 2, storedDeadLetters: 1 }))
+    const error = expect.stringContaining('the value for column "n" (integer) does not fit')
+    expect((await call('/dead-letters?payload=true')).deadLetters).toMatchObject([
+      { reason: 'rejected', error, message: { payload: '{"n":21.5}' } },
+    ])
+    await publish(23.5, 24.5, 25.5)
+    const paused = { state: 'retrying', storedDeadLetters: 2, backlog: { messages: 2 } }
+    await until(async () => expect(await call()).toMatchObject(paused))
+
+    await db.query('ALTER TABLE readings ALTER n TYPE float8')
+    await until(async () => expect(await countOf('readings')).toBe(4))
+    expect(await call('/dead-letters/retry', 'POST')).toMatchObject({ retried: 2 })
+    await until(async () => expect(await countOf('readings')).toBe(6))
+    const rows = await db.query('SELECT n FROM readings ORDER BY n')
+    expect(rows.map(({ n }) => n)).toEqual([20, 21.5, 22, 23.5, 24.5, 25.5])
+  })
+
   test('any payload gives a row in the standard table, and JSON keeps its digits', async () => {
     const deep = (levels: number) => '['.repeat(levels) + ']'.repeat(levels)
     const json = [

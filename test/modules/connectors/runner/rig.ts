@@ -3,6 +3,7 @@ import { civilOfTimestamp } from '../../../../src/base/time/civil-time.ts'
 import { systemClock } from '../../../../src/base/time/clock.ts'
 import type {
   Connector,
+  ConnectorDeadLetter,
   ConnectorDriver,
   ConnectorQueues,
   InboundMessage,
@@ -30,9 +31,13 @@ export function messageOf(topic: string, payload: string | Buffer, rest: Partial
 }
 
 /** One partition's queue in memory. Ids count from 1. */
-export class FakeQueues implements Pick<ConnectorQueues, 'open' | 'publish'> {
+export class FakeQueues implements Pick<ConnectorQueues, 'open' | 'publish' | 'addDeadLetter'> {
   readonly messages: OutboundMessage[] = []
   readonly published: InboundMessage[] = []
+  readonly deadLetters: (ConnectorDeadLetter & { message: Message })[] = []
+  /** Whether the feature gate `dead-letter-queues` is open. */
+  storesDeadLetters = true
+  storeError: Error | null = null
   acknowledged = 0
   expired = 0
   readonly dropped: string[] = []
@@ -81,6 +86,12 @@ export class FakeQueues implements Pick<ConnectorQueues, 'open' | 'publish'> {
       reportDropped: (_message, reason) => void this.dropped.push(reason),
       close,
     }
+  }
+
+  async addDeadLetter(_connector: Connector, message: Message, letter: ConnectorDeadLetter): Promise<boolean> {
+    if (this.storeError !== null) throw this.storeError
+    if (this.storesDeadLetters) this.deadLetters.push({ ...letter, message })
+    return this.storesDeadLetters
   }
 
   async publish(_connector: Connector, message: InboundMessage): Promise<void> {

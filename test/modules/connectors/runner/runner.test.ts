@@ -113,18 +113,19 @@ test('a message that expires while it waits for a retry is dropped and counted',
   expect(queues).toMatchObject({ acknowledged: 2, expired: 1 })
 })
 
-test('a rejected message stays queued until its dead letter is published, and does not block the rest', async () => {
+test('a rejected message stays queued until its dead letter is stored, and does not block the rest', async () => {
   const { queues, runner, after, answer, add } = rig()
   const properties = encodeForwarded({ contentType: 'text/plain', userProperties: [['k', 'v']] })
   queues.add(messageOf('a/b', 'bad', { retain: true, properties }))
   add(4)
-  queues.publishError = new BrokerError('NO_QUORUM', 'no quorum')
+  queues.storeError = new BrokerError('NO_QUORUM', 'no quorum')
   await after()
   expect(await answer(0, [{ rejected: 'too\0large' }, null])).toEqual(['send 5'])
   expect(queues.acknowledged).toBe(0)
-  queues.publishError = null
+  queues.storeError = null
   await after(500)
   expect(queues.acknowledged).toBe(2)
+  expect(queues.deadLetters).toMatchObject([{ id: '1', kind: 'message', message: { topic: 'a/b', retain: true } }])
   expect(queues.published).toMatchObject([{ topic: '$dead-letter/hook', payload: Buffer.from('bad'), retain: false }])
   expect(decodeForwarded(queues.published[0]!.properties)).toEqual({
     contentType: 'text/plain',
@@ -155,14 +156,14 @@ test("a dead letter's properties have no character that clients reject, and fit 
   expect(long!['dead-letter-topic']).toBe('%01'.repeat(21_845))
 })
 
-test('a rejected dead letter is dropped, unless it was published to its original topic again', async () => {
+test('a rejected notification is stored but causes no further one, unless it was published to its original topic again', async () => {
   const { queues, after, answer } = rig()
   const properties = encodeForwarded({ userProperties: [['dead-letter-topic', 'a']] })
   queues.add(messageOf('dead', 'loop', { properties }), messageOf('a', 'replay', { properties }))
   await after()
   await answer(0, [{ rejected: 'no' }, { rejected: 'no' }])
   expect(queues).toMatchObject({ acknowledged: 2, published: [{ payload: Buffer.from('replay') }] })
-  expect(queues.dropped).toEqual(['undeliverable'])
+  expect([queues.deadLetters.length, queues.dropped]).toEqual([2, []])
 })
 
 test('a dead letter that returns through another connector or a client counts as a new message', async () => {
@@ -175,33 +176,59 @@ test('a dead letter that returns through another connector or a client counts as
     await answer(0, Array(publishers.length).fill({ rejected: 'no' }))
   }
   expect(queues.published.map(({ payload }) => String(payload))).toEqual(['$connector/kafka', 'operator'])
-  expect(queues.dropped).toEqual(['undeliverable'])
+  expect([queues.deadLetters.length, queues.dropped]).toEqual([3, []])
 })
 
-test('a dead letter that can never be published is dropped with an error', async () => {
-  const { queues, runner, after, answer, add } = rig()
+test.each(['INVALID_ARGUMENT', 'OVERLOADED', 'NO_QUORUM'] as const)(
+  'a dead letter is kept if its notification fails with %s',
+  async (code) => {
+    const { queues, runner, after, answer, add } = rig()
+    add(1)
+    queues.publishError = new BrokerError(code, 'refused')
+    await after()
+    await answer(0, [{ rejected: 'no' }])
+    expect(queues).toMatchObject({ acknowledged: 1, dropped: [], deadLetters: [{ cause: 'no' }] })
+    expect(runner.status().lastError?.message).toBe('no. Cannot publish that to $dead-letter/hook: refused')
+  },
+)
+
+test('a message stays queued for as long as its dead letter cannot be stored', async () => {
+  const { queues, after, answer, add } = rig()
   add(1)
-  queues.publishError = new BrokerError('INVALID_ARGUMENT', 'too large')
+  queues.storeError = new BrokerError('OVERLOADED', 'full')
   await after()
   await answer(0, [{ rejected: 'no' }])
-  expect(queues).toMatchObject({ acknowledged: 1, dropped: ['undeliverable'] })
-  expect(runner.status().deadLetters).toBe(0)
-  expect(runner.status().lastError?.message).toBe('Cannot publish a dead letter to $dead-letter/hook: too large')
+  for (let i = 0; i < 10; i++) await after(600_000)
+  expect(queues).toMatchObject({ acknowledged: 0, dropped: [], published: [] })
 })
 
 test.each([
-  ['OVERLOADED', ['overload']],
-  ['NO_QUORUM', []],
-] as const)('a dead letter that fails with %s for 5 minutes is dropped as %j', async (code, dropped) => {
+  [null, { acknowledged: 1, dropped: [], published: [{ topic: '$dead-letter/hook' }] }],
+  ['INVALID_ARGUMENT', { acknowledged: 1, dropped: ['undeliverable'] }],
+  ['NO_QUORUM', { acknowledged: 0, dropped: [] }],
+] as const)('while the gate is closed, a dead letter is only published: error %s', async (code, expected) => {
   const { queues, after, answer, add } = rig()
   add(1)
-  queues.publishError = new BrokerError(code, 'not now')
+  queues.storesDeadLetters = false
+  queues.publishError = code && new BrokerError(code, 'refused')
   await after()
   await answer(0, [{ rejected: 'no' }])
-  await after(299_000)
-  expect(queues.dropped).toEqual([])
-  await after(10_000)
-  expect(queues).toMatchObject({ acknowledged: dropped.length, dropped })
+  expect(queues).toMatchObject(expected)
+})
+
+test('an inbound message that cannot be converted or published becomes a dead letter', async () => {
+  const { driver, queues, after } = rig()
+  await after()
+  await driver.context.reject(messageOf('a/#', '1'), 'no mapping')
+  await driver.context.reject(messageOf('x'.repeat(70_000), Buffer.alloc(17 << 20)), 'huge')
+  queues.publishError = new BrokerError('INVALID_ARGUMENT', 'too many levels')
+  await driver.context.receive(messageOf('a/b', '2'))
+  expect(queues.deadLetters.map(({ kind, cause, message }) => [kind, cause, message.topic.length])).toEqual([
+    ['unconverted', 'no mapping', 3],
+    ['unconverted', 'huge. Its 17825792 bytes are not kept', 16_000],
+    ['inbound', 'too many levels', 3],
+  ])
+  expect(queues.dropped).toEqual(['too-large'])
 })
 
 test('a dead letter has no secret in its reason, and no false Payload Format Indicator', async () => {
@@ -282,6 +309,7 @@ test.each(seeds(40, 10))(
       () => responses.pop(),
       () => queues.lose(),
       () => (driver.opening = (['accept', 'accept', 'refuse', 'hang'] as const)[random.below(4)]!),
+      () => (queues.storeError = random.below(2) === 0 ? new Error('no quorum') : null),
       () => (queues.publishError = random.below(2) === 0 ? new Error('no quorum') : null),
     ]
     const fault = (): unknown => faults[random.below(faults.length)]!()
@@ -298,7 +326,7 @@ test.each(seeds(40, 10))(
     let checked = 0
     const checkAcknowledged = (): void => {
       for (const { id, message } of queues.messages.slice(checked, queues.acknowledged)) {
-        const isDeadLetter = queues.published.some(({ payload }) => String(payload) === id)
+        const isDeadLetter = queues.deadLetters.some((letter) => letter.id === id)
         expect(isBad(Number(id)) ? isDeadLetter : arrived.get(message.topic)?.includes(Number(id)), id).toBe(true)
       }
       checked = queues.acknowledged
@@ -309,7 +337,7 @@ test.each(seeds(40, 10))(
       checkAcknowledged()
     }
     driver.opening = 'accept'
-    queues.publishError = null
+    queues.publishError = queues.storeError = null
     for (let i = 0; i < 2_000 && queues.acknowledged < queues.messages.length; i++) {
       processBatch()
       respond()
