@@ -362,8 +362,8 @@ groups:
           or increase(flockmq_connector_dead_letters_total[15m])) > 0
         labels: { severity: warning }
         annotations:
-          summary: Messages of connector {{ $labels.connector }} of tenant {{ $labels.tenant }} are rejected permanently
-          do: Subscribe to its dead-letter topic. Each message there has the reason.
+          summary: Messages of connector {{ $labels.connector }} of tenant {{ $labels.tenant }} have become dead letters
+          do: Run `flockmq connectors dead-letters list`. Fix the cause and retry them, or delete them.
       - alert: FlockmqStreamNotRecording
         expr: sum by (tenant, stream, reason) (rate(flockmq_stream_failed_total[2m])) > 0
         for: 5m

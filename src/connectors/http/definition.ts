@@ -51,7 +51,7 @@ export const HTTP_OPTIONS = {
     type: 'list',
     default: ['400', '413', '414', '422', '431'],
     sentence:
-      'HTTP status codes that reject a message permanently, which sends it to the dead-letter topic. Every other failure is retried.',
+      'HTTP status codes that reject a message, which makes it a dead letter. Every other failure is retried.',
   },
   events: {
     type: 'group',

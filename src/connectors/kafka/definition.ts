@@ -117,7 +117,7 @@ export const KAFKA_OPTIONS = {
     max: 64 << 20,
     unit: 'bytes',
     sentence:
-      "Maximum size of a record sent to Kafka. A message above this limit, or above the Kafka topic's own, goes to the dead-letter topic.",
+      "Maximum size of a record sent to Kafka. A message above this limit, or above the Kafka topic's own, becomes a dead letter.",
   },
   tls: {
     type: 'group',

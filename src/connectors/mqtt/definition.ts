@@ -88,7 +88,7 @@ export const MQTT_OPTIONS = {
     max: 268_435_455,
     unit: 'bytes',
     absent: "the remote broker's Maximum Packet Size",
-    sentence: 'Maximum size of a packet sent to the remote broker. A larger message goes to the dead-letter topic.',
+    sentence: 'Maximum size of a packet sent to the remote broker. A larger message becomes a dead letter.',
   },
   attemptsMax: {
     type: 'integer',

@@ -250,7 +250,7 @@ export const ALERT_RULES: Record<string, AlertRule> = {
     part: 'connectors',
     when: events('connector_dead_letters_total'),
     message:
-      '{value} messages of connector {connector} of tenant {tenant} were rejected permanently {period}: its dead-letter topic has the reasons',
+      '{value} messages of connector {connector} of tenant {tenant} became dead letters {period}: list them with `flockmq connectors dead-letters`',
   },
   FlockmqStreamNotRecording: {
     part: 'streams',

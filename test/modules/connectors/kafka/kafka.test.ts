@@ -170,7 +170,7 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       const payloads = [...fitting.slice(0, 20), 'x'.repeat(3000), 'x'.repeat(20_000), ...fitting.slice(20)]
       const results = await connection.send(payloads.map((payload) => outbound('t', payload)))
       expect(results.splice(20, 2)).toEqual([
-        { rejected: expect.stringContaining('topic small: MESSAGE_TOO_LARGE') },
+        { rejected: expect.stringContaining('topic small: MESSAGE_TOO_LARGE'), isRefusal: true },
         { rejected: expect.stringContaining('exceeds recordBytesMax (10000)') },
       ])
       expect(results).toEqual(fitting.map(() => null))
@@ -187,8 +187,8 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       expect(await connection.send(topics.map((topic) => outbound(topic, 'x')))).toEqual([
         null,
         { rejected: expect.stringContaining('Invalid Kafka topic "no way"') },
-        { rejected: expect.stringContaining('UNKNOWN_TOPIC_OR_PARTITION') },
-        { rejected: expect.stringContaining('INVALID_RECORD'), detail: expect.stringContaining('key') },
+        { rejected: expect.stringContaining('UNKNOWN_TOPIC_OR_PARTITION'), isRefusal: true },
+        { rejected: expect.stringContaining('INVALID_RECORD'), detail: expect.stringContaining('key'), isRefusal: true },
         { rejected: expect.stringContaining('__cluster_metadata') },
         null,
       ])
@@ -432,7 +432,8 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       await broker.publish('up/a', 'fits', { qos: 1 })
       await until(async () => expect(await values('up-a')).toEqual(['fits']))
       await produce('down', ['#:wildcard', 'd\t:control', 'd1:valid'])
-      await until(async () => expect(await committedOffsets('flockmq.default.letters')).toBe(3))
+      await produce('down', ['d2:looping'], ...numbers(8).flatMap((hop) => ['-H', `flockmq-origin=${hop}`]))
+      await until(async () => expect(await committedOffsets('flockmq.default.letters')).toBe(4))
       expect(inbound.map(({ topic, payload }) => `${topic} ${payload}`)).toEqual(['down/d1 valid'])
       await until(() =>
         expect(letters.map(({ userProperties }) => userProperties?.['dead-letter-reason'])).toEqual([
@@ -440,6 +441,7 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
           expect.stringContaining('Invalid Kafka topic "up-ä"'),
           expect.stringMatching(/topic/i),
           expect.stringMatching(/topic/i),
+          expect.stringContaining('crossed 8 bridges'),
         ]),
       )
     })

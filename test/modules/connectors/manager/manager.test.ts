@@ -1,3 +1,5 @@
+import { backlogLimitsOf } from '../../../../src/connectors/options.ts'
+import { NO_LIMIT } from '../../../../src/model/queue-limits.ts'
 import { beforeEach, describe, expect, test } from 'vitest'
 import { CONNECTORS_MAX, parseDefinition } from '../../../../src/connectors/definition.ts'
 import { assignPartitions } from '../../../../src/connectors/manager/assignment.ts'
@@ -237,5 +239,27 @@ describe('connectors from the configuration', () => {
     expect(cluster.warnings).toEqual([expect.stringContaining('removed from the configuration')])
     await control.delete(TENANT, 'hook')
     expect(cluster.queues.size).toBe(0)
+  })
+})
+
+test('a backlog of an earlier release loses the default limits, but keeps chosen ones', async () => {
+  cluster = new FakeCluster(['lifted-limits'])
+  const control = cluster.start('n1')
+  const former = { messagesMax: 1_000_000, bytesMax: 1024 ** 3 }
+  const create = (name: string, backlog: object) => control.create(TENANT, name, { ...HOOK, backlog })
+  await create('former', former)
+  await create('small', { ...former, messagesMax: 5 })
+  await create('new', {})
+  cluster.apply({ type: 'gate', gate: 'lifted-limits' })
+  await cluster.run()
+  await create('chosen', former)
+  await cluster.run()
+  const limits = control.known().map(({ name, definition }) => [name, backlogLimitsOf(definition.backlog as never)])
+  const none = { messagesMax: NO_LIMIT, bytesMax: NO_LIMIT }
+  expect(Object.fromEntries(limits)).toMatchObject({
+    former: none,
+    small: { ...none, messagesMax: 5 },
+    new: none,
+    chosen: former,
   })
 })

@@ -173,6 +173,7 @@ function inbound(packetId: number, topic: string, more: Partial<Publish> = {}): 
 
 const topics = (packets: { topic: string }[]) => packets.map(({ topic }) => topic)
 const rejected = (text: string) => ({ rejected: expect.stringContaining(text) })
+const refused = (text: string) => ({ ...rejected(text), isRefusal: true })
 
 describe('outbound', () => {
   test('never exceeds Receive Maximum, and concurrent batches keep their order', async () => {
@@ -234,7 +235,7 @@ describe('outbound', () => {
       packet.type === 'publish' ? puback(packet, codes[packet.topic]?.shift() ?? 0) : undefined,
     )
     const batch = ['first', 'denied', 'quota', 'last'].map((name) => outbound(name))
-    expect(await bridge({ url: peer.url }).deliver(batch)).toEqual([null, rejected('not authorized'), null, null])
+    expect(await bridge({ url: peer.url }).deliver(batch)).toEqual([null, refused('not authorized'), null, null])
     expect(topics(peer.seen('publish'))).toEqual(['first', 'denied', 'quota', 'last', 'quota', 'last', 'quota', 'last'])
   })
 
@@ -251,7 +252,7 @@ describe('outbound', () => {
       'a reason code',
       { type: 'disconnect', reasonCode: 0x90, properties: {} },
       {},
-      [null, rejected('topic name invalid'), null],
+      [null, refused('topic name invalid'), null],
     ],
     ['no reason', 'close', {}, [null, rejected('does not accept this message'), null]],
     ['a reason about its own state', { type: 'disconnect', reasonCode: 0x89, properties: {} }, {}, 'still retrying'],
@@ -265,6 +266,18 @@ describe('outbound', () => {
     })
     const batch = ['first', 'poison', 'last'].map((name) => outbound(name))
     expect(await bridge({ url: peer.url, ...options }).deliver(batch)).toEqual(expected)
+  })
+
+  test('a refused message reaches the broker when it is offered again', async () => {
+    let isRefusing = true
+    const peer = await scriptedBroker((packet) =>
+      packet.type === 'publish' && isRefusing ? { type: 'disconnect', reasonCode: 0x87, properties: {} } : undefined,
+    )
+    const { deliver } = bridge({ url: peer.url })
+    const message = outbound('a')
+    expect(await deliver([message])).toEqual([refused('not authorized')])
+    isRefusing = false
+    expect(await deliver([{ ...message }])).toEqual([null])
   })
 
   describe.each([

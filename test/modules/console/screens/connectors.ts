@@ -4,6 +4,7 @@ import type { AddressInfo } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
 import { freePorts } from '../../../support/free-ports.ts'
 import { until } from '../../../support/wait.ts'
+import { startEndpoint } from '../../connectors/http/endpoint.ts'
 import { type Harness, MARKUP } from '../harness.ts'
 
 export function connectorsTests(harness: Harness): void {
@@ -67,6 +68,28 @@ export function connectorsTests(harness: Harness): void {
     harness.allowFailedRequest(/404.*connectors\/hook/)
     await click('Delete connector')
     await page.getByText('No connectors').waitFor()
+  })
+
+  test('leads from the queues to dead letters, and retries and deletes them', async () => {
+    let status = 400
+    const { url, accepted } = await startEndpoint(() => [status])
+    const definition = { type: 'http', url, out: [{ filter: 't' }], deadLetterPause: false }
+    await cluster.api('POST', `${TENANT}/connectors`, { name: 'picky', definition })
+    for (const payload of ['a', 'b']) await cluster.api('POST', `${TENANT}/publish`, { topic: 't', payload, qos: 1 })
+    const page = await harness.open('/queues?tenant=connector-test')
+    const click = (name: string) => page.getByRole('button', { name, exact: true }).click()
+    await page.getByRole('link', { name: '$connector/picky' }).first().click()
+    await page.getByRole('link', { name: '2 dead letters' }).click()
+    await page.getByRole('table', { name: 'Dead letters' }).getByText('status 400').nth(1).waitFor()
+    await harness.checkAccessibility(page)
+    status = 200
+    await click('Retry dead letter 1')
+    await until(() => expect(accepted).toMatchObject([{ payload: 'a' }]))
+    await click('Delete dead letter 2')
+    await click('Delete dead letter')
+    await page.locator('.stat', { hasText: /^Dead letters0/ }).waitFor()
+    await page.close()
+    await cluster.api('DELETE', `${TENANT}/connectors/picky?force=true`)
   })
 
   test('edits the columns of a PostgreSQL rule as lines, and shows its table', async () => {
