@@ -39,7 +39,11 @@ export const GUARANTEES: Tests = {
     'simulation/world/retained-order: never falls for a new subscriber',
   ],
   'One owner per session': ['simulation/world/leases: sessions have one owner', 'modules/auth/session-owners'],
-  'A connector loses no acknowledged message': ['modules/connectors/takeover: another node continues after kill -9', 'modules/connectors/dead-letters', 'modules/connectors/runner/rejection-pause'],
+  'A connector loses no acknowledged message': [
+    'modules/connectors/takeover: another node continues after kill -9',
+    'modules/connectors/dead-letters',
+    'modules/connectors/runner/rejection-pause',
+  ],
   'A will is published once': [
     'simulation/world/leases: wills fire once',
     'simulation/world/will-withdrawal',

@@ -50,8 +50,7 @@ export const HTTP_OPTIONS = {
   rejectStatuses: {
     type: 'list',
     default: ['400', '413', '414', '422', '431'],
-    sentence:
-      'HTTP status codes that reject a message, which makes it a dead letter. Every other failure is retried.',
+    sentence: 'HTTP status codes that reject a message, which makes it a dead letter. Every other failure is retried.',
   },
   events: {
     type: 'group',

@@ -2,22 +2,12 @@
 
 import { BrokerError } from '../../base/errors.ts'
 import { loadTls } from '../../base/net/client-tls.ts'
-import { hasControlCharacters } from '../../mqtt/codec/index.ts'
-import { decodeForwarded } from '../../mqtt/codec/message-properties.ts'
 import { hasPlaceholders } from '../../rules/text-template.ts'
-import type {
-  ConnectorDriver,
-  DriverContext,
-  InboundMessage,
-  OpenContext,
-  RemoteConnection,
-  SendLimits,
-} from '../contract.ts'
-import { HOPS_MAX, ORIGIN_PROPERTY, originMarks } from '../mqtt/origin.ts'
+import type { ConnectorDriver, DriverContext, OpenContext, RemoteConnection, SendLimits } from '../contract.ts'
 import { KafkaClient, type TopicMetadata } from './client.ts'
 import { KafkaConsumer } from './consumer.ts'
 import type { KafkaDefinition } from './definition.ts'
-import { inboundMapping, outboundMapping, unreadableMessage } from './mapping.ts'
+import { inboundMapping, inboundProblem, outboundMapping, unreadableMessage } from './mapping.ts'
 import { sendMessages } from './outbound.ts'
 import { KafkaProducer } from './producer.ts'
 import { mayAppear } from './topics.ts'
@@ -28,8 +18,6 @@ import { mayAppear } from './topics.ts'
  */
 const LIMITS: SendLimits = { messagesMax: 2048, bytesMax: 1 << 20, batchesMax: 1 }
 const CREATION_POLL_MS = 100
-const DISALLOWED_TOPIC =
-  'The MQTT topic from mqttTopic has a control character or a non-character, which clients reject'
 
 export const kafkaDriver: ConnectorDriver<KafkaDefinition> = {
   async open(context: OpenContext<KafkaDefinition>): Promise<RemoteConnection> {
@@ -136,15 +124,6 @@ async function startConsumer(
     },
     lost: (error) => context.lost(error),
   })
-}
-
-/** Returns why a message from Kafka must become a dead letter, or null. It already has this connector's origin mark. */
-function inboundProblem({ topic, properties }: InboundMessage): string | null {
-  if (hasControlCharacters(topic)) return DISALLOWED_TOPIC
-  // Each mark contains the property's name, so most messages need no decoding.
-  if (properties.length <= HOPS_MAX * ORIGIN_PROPERTY.length) return null
-  const hops = originMarks(decodeForwarded(properties).userProperties ?? []).length - 1
-  return hops >= HOPS_MAX ? `The message has crossed ${HOPS_MAX} bridges: check for a loop` : null
 }
 
 function requireUsable(topics: readonly TopicMetadata[]): void {

@@ -9,7 +9,7 @@ import { decodeForwarded, encodeForwarded, hasControlCharacters } from '../../mq
 import { compileTemplate, hasPlaceholders, messagePlaceholders, type Placeholders } from '../../rules/text-template.ts'
 import type { Connector, InboundMessage, OutboundMessage, Rejection } from '../contract.ts'
 import { eventEnvelope, messageEnvelope } from '../envelope.ts'
-import { ORIGIN_PROPERTY, originMark, originMarks } from '../mqtt/origin.ts'
+import { HOPS_MAX, ORIGIN_PROPERTY, originMark, originMarks } from '../mqtt/origin.ts'
 import { RECORD_HEADERS_MAX, type Unreadable } from './batches.ts'
 import { type KafkaDefinition, NO_KEY, parseHeader, type RecordTemplates } from './definition.ts'
 import { type ConsumedRecord, eventPlaceholders, recordPlaceholders } from './placeholders.ts'
@@ -111,6 +111,18 @@ export function inboundMapping({
         expirySeconds: NO_EXPIRY,
       }))
   }
+}
+
+const DISALLOWED_TOPIC =
+  'The MQTT topic from mqttTopic has a control character or a non-character, which clients reject'
+
+/** Returns why a message from Kafka must become a dead letter, or null. It already has this connector's origin mark. */
+export function inboundProblem({ topic, properties }: InboundMessage): string | null {
+  if (hasControlCharacters(topic)) return DISALLOWED_TOPIC
+  // Each mark contains the property's name, so most messages need no decoding.
+  if (properties.length <= HOPS_MAX * ORIGIN_PROPERTY.length) return null
+  const hops = originMarks(decodeForwarded(properties).userProperties ?? []).length - 1
+  return hops >= HOPS_MAX ? `The message has crossed ${HOPS_MAX} bridges: check for a loop` : null
 }
 
 /** Returns the message that stands for something unreadable in a dead letter. Its topic is the Kafka topic. */

@@ -10,7 +10,7 @@ import { CONNECTOR, CONNECTORS, DEFINITION, DELETED, NAME, TESTED, TYPES, UPDATE
 import { listConnectorTypes } from './views.ts'
 
 /**
- * The HTTP API routes for connectors. A tenant's token can only read them, and manage their dead letters. Any other change decides which addresses the
+ * The HTTP API routes for connectors. A tenant's token can only read them: every change decides which addresses the
  * broker connects to, or which messages leave it, and so needs a cluster-wide token.
  */
 export function connectorRoutes(admin: ConnectorAdmin, deadLetters: DeadLetterAdmin) {
@@ -101,6 +101,7 @@ export function connectorRoutes(admin: ConnectorAdmin, deadLetters: DeadLetterAd
       tag: 'connectors',
       what: 'the messages that a connector could not deliver',
       admin: deadLetters,
+      clusterWide: true,
       find: ({ tenant, name }) => admin.deadLettersOf(tenant, name),
     }),
   ]

@@ -15,6 +15,8 @@ export interface DeadLetterRouteOptions {
   /** What the dead letters are, such as "the messages that have used up their attempts". */
   what: string
   admin: DeadLetterAdmin
+  /** Set if a tenant's token may only list them. */
+  clusterWide?: true
   /** `name` is undefined if the path has no such parameter. */
   find(params: { tenant: TenantId; name: string }): DeadLetterSource | Promise<DeadLetterSource>
 }
@@ -35,7 +37,8 @@ export function deadLetterRoutes<Path extends `/tenants/{tenant}/${string}dead-l
   return routesAt(path as string as AnyPath, options) as never
 }
 
-function routesAt(path: AnyPath, { tag, what, admin, find }: DeadLetterRouteOptions) {
+function routesAt(path: AnyPath, { tag, what, admin, clusterWide, find }: DeadLetterRouteOptions) {
+  const editing = { role: 'operate', tag, ...(clusterWide && { clusterWide }) } as const
   return [
     route(`GET ${path}`, {
       role: 'read',
@@ -47,30 +50,26 @@ function routesAt(path: AnyPath, { tag, what, admin, find }: DeadLetterRouteOpti
         admin.list(await find(request.params), sequencePageOf(request.query), withPayload(request)),
     }),
     route(`POST ${path}/retry`, {
-      role: 'operate',
-      tag,
+      ...editing,
       summary: 'Retry all dead letters.',
       result: RETRIED,
       handle: async ({ params }) => admin.retry(await find(params), null),
     }),
     route(`POST ${path}/{sequence}/retry`, {
-      role: 'operate',
-      tag,
+      ...editing,
       summary: 'Retry one dead letter.',
       params: SEQUENCE,
       result: RETRIED,
       handle: async ({ params }) => admin.retry(await find(params), parseSequence(params.sequence)),
     }),
     route(`POST ${path}/purge`, {
-      role: 'operate',
-      tag,
+      ...editing,
       summary: 'Delete all dead letters.',
       result: DELETED,
       handle: async ({ params }) => admin.delete(await find(params), null),
     }),
     route(`DELETE ${path}/{sequence}`, {
-      role: 'operate',
-      tag,
+      ...editing,
       summary: 'Delete one dead letter.',
       params: SEQUENCE,
       result: DELETED,

@@ -188,7 +188,11 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
         null,
         { rejected: expect.stringContaining('Invalid Kafka topic "no way"') },
         { rejected: expect.stringContaining('UNKNOWN_TOPIC_OR_PARTITION'), isRefusal: true },
-        { rejected: expect.stringContaining('INVALID_RECORD'), detail: expect.stringContaining('key'), isRefusal: true },
+        {
+          rejected: expect.stringContaining('INVALID_RECORD'),
+          detail: expect.stringContaining('key'),
+          isRefusal: true,
+        },
         { rejected: expect.stringContaining('__cluster_metadata') },
         null,
       ])

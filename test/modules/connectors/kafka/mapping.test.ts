@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import { inboundMapping, outboundMapping } from '../../../../src/connectors/kafka/mapping.ts'
+import { inboundMapping, inboundProblem, outboundMapping } from '../../../../src/connectors/kafka/mapping.ts'
 import { decodeForwarded } from '../../../../src/mqtt/codec/index.ts'
 import { kafkaConnector, outbound } from './fixtures.ts'
 
@@ -52,6 +52,17 @@ describe('an inbound record', () => {
       ['h', ''],
       ['flockmq-origin', expect.any(String)],
     ])
+  })
+
+  test.each([
+    [7, null],
+    [8, 'The message has crossed 8 bridges: check for a loop'],
+  ])('that has crossed %i other bridges has the problem %s', (length, problem) => {
+    const headers = Array.from({ length }, (_, i): [Buffer, Buffer] => [
+      Buffer.from('flockmq-origin'),
+      Buffer.from(`${i}`),
+    ])
+    expect(messagesOf({ ...record, headers }).map(inboundProblem)).toEqual([problem])
   })
 
   test('is discarded when another connector has written it back to its topic', () => {

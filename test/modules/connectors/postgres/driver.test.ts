@@ -234,11 +234,14 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', () => {
       '{"words":"\'"}',
       'text',
     ]
-    const { drained, reasons } = run(connectorFor('Plant."Read.ings"', columns, { ...asWriter(), deadLetterPause: false }), [
-      messageOf('s/p1', payload, { properties, timestamp: 5_000 * 1024 }),
-      ...bad.map((each) => messageOf('s/p1', each)),
-      ...['s/long', 's/no', 's'].map((topic) => messageOf(topic, '{"at":1700000000.5,"whole":null}')),
-    ])
+    const { drained, reasons } = run(
+      connectorFor('Plant."Read.ings"', columns, { ...asWriter(), deadLetterPause: false }),
+      [
+        messageOf('s/p1', payload, { properties, timestamp: 5_000 * 1024 }),
+        ...bad.map((each) => messageOf('s/p1', each)),
+        ...['s/long', 's/no', 's'].map((topic) => messageOf(topic, '{"at":1700000000.5,"whole":null}')),
+      ],
+    )
     await drained()
     expect(await db.query('SELECT * FROM "Plant"."Read.ings" ORDER BY serial')).toMatchObject([
       {
@@ -759,7 +762,9 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', () => {
     await db.query(`CREATE TABLE discreet (n int, short varchar(3) NOT NULL, words tsvector, note text);
       ${trigger('discreet', "IF NEW.note = '4711-a' THEN RAISE 'bad %', NEW.note USING ERRCODE = '55000', COLUMN = NEW.note; END IF; PERFORM NEW.note::json")}`)
     const columns = { n: 'payload.n', short: 'payload.short', words: 'payload.words', note: 'payload.note' }
-    const { drained, queues, runner, logger, reasons } = run(connectorFor('discreet', columns, { deadLetterPause: false }))
+    const { drained, queues, runner, logger, reasons } = run(
+      connectorFor('discreet', columns, { deadLetterPause: false }),
+    )
     const cases = [
       [{ n: '4711-x' }, /column "n" \(integer\) does not fit: invalid input syntax/],
       [{ n: 47110000000 }, /column "n" .* out of range/],

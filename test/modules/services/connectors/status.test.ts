@@ -46,11 +46,13 @@ interface Scene {
   view?: Partial<ConnectorView>
   /** The partitions that each node runs. A node that is missing does not respond. */
   nodes?: Record<string, PartitionStatus[]>
+  deadLetters?: number
   backlogs?: () => Promise<Backlog[]>
 }
 
 function rig({
   view,
+  deadLetters = 0,
   nodes = { n1: [running(0)], n2: [running(1)] },
   backlogs = async () => [backlog(0), backlog(0)],
 }: Scene) {
@@ -70,6 +72,7 @@ function rig({
   })) as ConnectorsClient['all']
   const admin = new ConnectorAdmin({
     control: controlOn(N1),
+    deadLetters: { isEnabled: true, count: async () => deadLetters, remove: async () => {} },
     nodes: { all, self: N1 },
     names: { of: String },
     clock,
@@ -142,6 +145,15 @@ describe('the status', () => {
     expect(formatConnector(shown, 0)).toContain('last error  0s ago: \\u{1b}[2J\\u{a}new\\u{202e}\n')
     expect(formatConnector(shown, 0)).toContain('partition 0 failed 0s ago: old\\u{a}line\n')
   })
+})
+
+test('a connector with dead letters is shown with them, and deleted only by force', async () => {
+  const { admin, deleted } = rig({ deadLetters: 3 })
+  const hint = '3 (see `flockmq connectors dead-letters list hook'
+  expect(formatConnector(await admin.show(REQUEST), 0)).toContain(hint)
+  await expect(admin.delete(REQUEST, false)).rejects.toThrow('of which dead letters: 3')
+  expect(deleted).not.toHaveBeenCalled()
+  expect(await admin.delete(REQUEST, true)).toMatchObject({ discarded: 3 })
 })
 
 test('a backlog of unknown size is deleted only by force', async () => {
