@@ -246,8 +246,8 @@ describe('a full backlog', () => {
     const [one, two] = [await connected(it, b, { id: 'order1' }), await connected(it, a, { id: 'order2' })]
     await publishAll(one, 'order/t', ['0'])
     const queue = await open(c, connector)
-    await take(queue, 1)
     expect(await publishAll(one, 'order/t', ['1'])).toEqual([QUOTA_EXCEEDED])
+    await take(queue, 1)
     await done(queue.close())
     expect((await backlogOf(connector)).messages).toBe(0)
     expect(await publishAll(two, 'order/t', ['2'])).toEqual([QUOTA_EXCEEDED])
