@@ -203,3 +203,30 @@ test('a message whose topic has become reserved is a dead letter', async () => {
   await deadLetters('delete', '1')
   expect(await listed()).toEqual([])
 })
+
+test("a due message for which a rule fails is that rule's dead letter, and a backup keeps what its retry skips", async () => {
+  const [{ client, received }, target] = await Promise.all([connect('split'), connect('split', 5, second)])
+  const apply = (topic: string, to: Broker) => {
+    const file = join(directory, 'split.json')
+    writeFileSync(
+      file,
+      JSON.stringify([
+        { name: 'r', filter: 'in', forEach: 'payload', publish: { topic, payload: 'item' }, drop: true },
+      ]),
+    )
+    return cli(['rules', 'apply', file, '--tenant', 'split'], to)
+  }
+  await apply('out/{item.id}', broker)
+  const items = [...Array.from({ length: 1_000 }, (_, id) => ({ id })), {}]
+  await client.publishAsync('$delayed/0/in', JSON.stringify(items), { qos: 1 })
+  await until(async () => expect([received.length, (await list('split')).messages]).toEqual([1_000, []]))
+  const file = join(directory, 'split.backup')
+  await cli(['backup', file, '--tenant', 'split'])
+  await cli(['restore', file], second)
+  await apply("out/{item.?id.orValue('none')}", second)
+  expect(await cli(['rules', 'dead-letters', 'retry', 'r', '--all', '--tenant', 'split'], second)).toMatch(
+    /^retried 1 /,
+  )
+  await until(() => expect(topicsOf({ messages: target.received })).toContain('out/none'))
+  expect(target.received).toHaveLength(1)
+})
