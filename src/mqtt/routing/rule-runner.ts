@@ -87,7 +87,7 @@ export class RuleRunner {
     const ruling = rules!.apply(tenant, input, context, this.check)
     this.#countTime(tenant, startMs)
     // A connector keeps a refused message among its own dead letters.
-    const isKept = ruling.storeDeadLetter !== undefined && (ruling.refusal === null || origin !== ORIGINS.connector)
+    const isKept = ruling.deadLetter !== undefined && (ruling.refusal === null || origin !== ORIGINS.connector)
     if (ruling.refusal !== null) {
       const refusal = new MessageRefused(ruling.refusal)
       events.report('publish.refused', tenant, publisher, refusal.reasonCode, { topic, qos, message: ruling.refusal })
@@ -106,6 +106,8 @@ export class RuleRunner {
    * is stored after the outputs, because its retry skips them.
    */
   keepInput(origin: Origin, tenant: TenantId, input: Message, ruling: Ruling, done: Published): Published | Error {
+    const stopped = origin.isRefusable ? ruling.deadLetter!.refusal() : null
+    if (stopped !== null) return stopped
     const total = this.#parts.table.quotas.of(tenant).totals.persistentSessionBytes
     const bytes = messageBytes(input)
     const fits = total.fits(bytes)
@@ -120,7 +122,7 @@ export class RuleRunner {
         total.reserve(-bytes)
         done(outcome, matched)
       }
-      ruling.storeDeadLetter!(input).then(() => ended(error ?? refusal), ended)
+      ruling.deadLetter!.store(input).then(() => ended(error ?? refusal), ended)
     }
   }
 

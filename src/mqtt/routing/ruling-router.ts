@@ -60,7 +60,7 @@ export class RulingRouter {
   pass(origin: Origin, tenant: TenantId, input: Message, context: PublishContext, done: Published): Deferral {
     const ruling = context.ruled ? renewed(context.ruled, input) : this.#rules.run(origin, tenant, input, context)
     if (ruling instanceof Error) return endWith(done, ruling)
-    const routed = ruling.storeDeadLetter ? this.#rules.keepInput(origin, tenant, input, ruling, done) : done
+    const routed = ruling.deadLetter ? this.#rules.keepInput(origin, tenant, input, ruling, done) : done
     if (routed instanceof Error) return endWith(done, routed)
     const deferral = this.#route(origin, tenant, input, ruling, context, routed)
     if (deferral !== null || context.whenFull === 'wait') context.ruled = { ruling, expirySeconds: input.expirySeconds }

@@ -13,13 +13,20 @@ export interface Ruling {
   outputs: readonly Output[]
   /** The reason for the publisher, if the message is refused. */
   refusal: string | null
-  /** Set if a rule has failed, and the input must be kept. The function resolves when the dead letter is committed. */
-  storeDeadLetter?: ((input: Message) => Promise<unknown>) | undefined
+  /** Set if a rule has failed, and the input must be kept. */
+  deadLetter?: PendingDeadLetter | undefined
   /**
    * Set if the rules decide later which outputs to publish. The message and the built-in outputs do not wait for that.
    * It returns the function to call if those fail.
    */
   hold: ((held: HeldOutputs) => (error: Error) => void) | null
+}
+
+export interface PendingDeadLetter {
+  /** Returns the error for a publisher if the rule's dead letters are stopped, because disk space is short. */
+  refusal(): Error | null
+  /** Resolves when the dead letter is committed. */
+  store(input: Message): Promise<unknown>
 }
 
 /** Outputs that have passed the quotas, and wait for the rules' decision. */

@@ -7,7 +7,7 @@ import type { Output, PublishContext, Ruling } from '../../mqtt/index.ts'
 import type { RuleFailure } from '../../rules/contract.ts'
 import { encodeRetry, idOf } from '../dead-letters/republish.ts'
 
-export type DeadLetterStore = Pick<DeadLetterClient, 'isEnabled' | 'add'>
+export type DeadLetterStore = Pick<DeadLetterClient, 'isEnabled' | 'ceilingRefusal' | 'add'>
 
 export function deadLetterKey(tenant: TenantId, name: string): InboxKey {
   return { tenant, inbox: deadLetterInbox({ kind: 'rule', name }) }
@@ -23,21 +23,24 @@ export function describeFailure({ rule, field }: RuleFailure, problem: string): 
 }
 
 /** @param outputs those that are published although the rule has failed */
-export function deadLetterWriter(
+export function pendingDeadLetter(
   store: DeadLetterStore,
   tenant: TenantId,
   context: PublishContext,
   failure: RuleFailure,
   outputs: readonly Output[],
-): Ruling['storeDeadLetter'] {
+): Ruling['deadLetter'] {
   const key = deadLetterKey(tenant, failure.rule)
   const { user = '', ownQueues, retried } = context
-  return (input) =>
-    store.add(key, input, {
-      reason: 'rule-failed',
-      cause: describeFailure(failure, failure.redacted),
-      detail: failure.message.slice(`${failure.redacted}: `.length),
-      context: encodeRetry({ user, ownQueues, outputs: [...(retried?.outputs ?? []), ...outputs.map(outputName)] }),
-      ...(context.dedup && { id: idOf(context.dedup) }),
-    })
+  return {
+    refusal: () => store.ceilingRefusal(key),
+    store: (input) =>
+      store.add(key, input, {
+        reason: 'rule-failed',
+        cause: describeFailure(failure, failure.redacted),
+        detail: failure.message.slice(`${failure.redacted}: `.length),
+        context: encodeRetry({ user, ownQueues, outputs: [...(retried?.outputs ?? []), ...outputs.map(outputName)] }),
+        ...(context.dedup && { id: idOf(context.dedup) }),
+      }),
+  }
 }

@@ -18,7 +18,7 @@ import type {
 import { mayBeDeadLetter } from '../../rules/contract.ts'
 import { isBuiltInName } from '../../rules/sparkplug.ts'
 import type { ChangeFilter } from './change-filter.ts'
-import { type DeadLetterStore, deadLetterWriter, describeFailure, outputName } from './dead-letters.ts'
+import { type DeadLetterStore, describeFailure, outputName, pendingDeadLetter } from './dead-letters.ts'
 import type { Candidate } from './held-message.ts'
 
 const NO_OUTPUTS: readonly Output[] = []
@@ -129,12 +129,12 @@ export class RulesStep implements RulesRow {
     // A dead letter whose retry achieves nothing stays as it is.
     if (failure !== null && delivered !== undefined && outputs.length === 0)
       return this.#refuse(tenant, input, context, '', failure)
-    const storeDeadLetter = failure ? deadLetterWriter(this.#deadLetters, tenant, context, failure, outputs) : undefined
+    const deadLetter = failure ? pendingDeadLetter(this.#deadLetters, tenant, context, failure, outputs) : undefined
     // After a change of the rules, outputs without `changed` must not overtake those that are still held.
     if (result.comparisons.length === 0 && !this.#changes.isHolding(tenant, input))
-      return { message, outputs, refusal: null, hold: null, storeDeadLetter }
+      return { message, outputs, refusal: null, hold: null, deadLetter }
     const candidates = candidatesOf(tenant, rules, result, outputs, this.#changes.epoch)
-    return { message, outputs, refusal: null, hold: this.#holder(tenant, candidates), storeDeadLetter }
+    return { message, outputs, refusal: null, hold: this.#holder(tenant, candidates), deadLetter }
   }
 
   /** @param failure null if the message does not meet a `require` */
@@ -148,7 +148,7 @@ export class RulesStep implements RulesRow {
     const ruling: Ruling = { message: null, outputs: NO_OUTPUTS, refusal, hold: null }
     if (failure === null || !this.#mayBeDeadLetter(input)) return ruling
     if (context.retried !== undefined) return { ...ruling, refusal: describeFailure(failure, failure.redacted) }
-    return { ...ruling, storeDeadLetter: deadLetterWriter(this.#deadLetters, tenant, context, failure, NO_OUTPUTS) }
+    return { ...ruling, deadLetter: pendingDeadLetter(this.#deadLetters, tenant, context, failure, NO_OUTPUTS) }
   }
 
   #mayBeDeadLetter(input: Message): boolean {

@@ -32,7 +32,7 @@ async function start(rule: object, options: HarnessOptions = {}, isBuiltIn = fal
   const rules = new RulesStep(
     () => ({ set, listed: [], version: '1', failed() {}, warned() {} }),
     new ChangeFilter(memory, systemClock),
-    { isEnabled: false, add: async () => false },
+    { isEnabled: false, ceilingRefusal: () => null, add: async () => false },
     systemClock,
   )
   const harness = await new Harness({ ...options, router: { rules, ...options.router } }).start()

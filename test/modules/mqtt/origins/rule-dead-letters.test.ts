@@ -1,6 +1,7 @@
 /** What becomes of the input of a rule that fails, on a real broker. */
-import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import type { Result } from '../../../../src/api-client/client.ts'
+import { SpaceCeilings } from '../../../../src/model/space-ceiling.ts'
 import type { ConnectFields } from '../../../clients/conformance/wire.ts'
 import { rawConnect } from '../../../support/raw-connect.ts'
 import { until } from '../../../support/wait.ts'
@@ -152,4 +153,16 @@ test('an input that does not fit the storage quota is refused without outputs, u
   expect(await seen()).toEqual((await letters()).map(() => 'sensors/1 1'))
   await tenant.api('POST', `${path}/purge`)
   await until(async () => expect(await send()).toBe(0))
+})
+
+test('while disk space is short, a failing input is refused without outputs, and others pass', async () => {
+  const { tenant, connect, seen, letters } = await tenantWith(SPLIT)
+  const ceiling = { bytes: 0, largest: { kind: 'dead-letters', name: '$rule/split' } } as const
+  const spy = vi.spyOn(SpaceCeilings.prototype, 'of').mockReturnValue(ceiling as never)
+  onTestFinished(() => spy.mockRestore())
+  const payload = listOf([{ id: 1, value: 1 }, {}])
+  const response = await tenant.fetch('POST', '/publish', { topic: 'gateway/g1', payload, qos: 1 })
+  expect(await response.text()).toContain('flockmq rules dead-letters delete split --all')
+  expect(await (await connect()).publish('gateway/g1', listOf([{ id: 2, value: 2 }]), { qos: 1 })).toBe(0)
+  expect([await seen(), await letters()]).toEqual([['sensors/2 2'], []])
 })
