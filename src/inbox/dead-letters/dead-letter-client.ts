@@ -88,10 +88,11 @@ export class DeadLetterClient {
   /**
    * Returns the error for a publish whose dead letter would go to a queue that is stopped, because disk space is short.
    * Otherwise returns null. {@link add} does not check this, because a message that was accepted must be kept.
+   * @param isMoved true if the message leaves another queue. A ceiling of 0 must not keep that queue from draining.
    */
-  ceilingRefusal({ tenant, inbox }: InboxKey): QueueFull | null {
+  ceilingRefusal({ tenant, inbox }: InboxKey, isMoved = false): QueueFull | null {
     const ceiling = this.#ceilings?.of(tenant)
-    if (!isStopped(ceiling, inbox)) return null
+    if (!isStopped(ceiling, inbox) || (isMoved && ceiling.bytes === 0)) return null
     const own = backlogNameOf(inbox)
     return ceilingRefusal(tenant, own.name, ceiling.bytes === 0 ? ceiling.largest : own)
   }

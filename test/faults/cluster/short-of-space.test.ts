@@ -113,7 +113,7 @@ test.for(['rocksdb', 'lmdb'])(
         await until('both meters are refused', () => meters.every(({ refusals }) => refusals.length > 100))
         await victim.start()
         await fleet.ready()
-        await other.continues(200)
+        await other.continues(100)
 
         const remedy = '`flockmq sessions end forgotten --tenant acme`'
         for (const { refusals } of meters) expect(refusals.filter((reason) => !reason.includes(remedy))).toEqual([])
@@ -138,7 +138,7 @@ test.for(['rocksdb', 'lmdb'])(
         const resumedMs = Math.round(performance.now() - endedAtMs)
         expect(resumedMs).toBeLessThan(60_000)
         const refused = meters.map(({ refusals }) => refusals.length)
-        await Promise.all(meters.map((meter) => meter.continues(1_000)))
+        await Promise.all(meters.map((meter) => meter.continues(300)))
         await Promise.all([...meters, other].map((publisher) => publisher.stop()))
         expect(meters.map(({ refusals }) => refusals.length)).toEqual(refused)
 

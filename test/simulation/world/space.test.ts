@@ -5,8 +5,10 @@
 
 import { afterEach, beforeAll, expect, test } from 'vitest'
 import { connectorInbox } from '../../../src/model/connector-inbox.ts'
+import { deadLetterInbox } from '../../../src/model/dead-letter-inbox.ts'
 import type { InboxId, TenantId } from '../../../src/model/ids.ts'
 import { parseStreamDefinition } from '../../../src/stream/definition.ts'
+import { saveRules } from './save-rules.ts'
 import { connected, PERSISTENT_SESSION, type ScriptedClient } from './scripted-client.ts'
 import { settle } from './settled-cluster.ts'
 import { BrokerWorld } from './world.ts'
@@ -222,6 +224,20 @@ test("a connector's queue stops, and misses QoS 0", async () => {
   await sendAtQos0(publisher, 't')
   expect(await resolve(inbox.connectors.backlog(key))).toMatchObject({ messages: 61 })
   await resolve(inbox.connectors.retire(key))
+})
+
+test("a rule's dead letters stop, and so do the inputs that would add to them", async () => {
+  const { tenant, fill, publish } = await newTenant()
+  const rule = { name: 'split', filter: 'in', forEach: 'payload.items', publish: { topic: 'out' }, drop: true }
+  await resolve(saveRules(it, [rule], tenant))
+  await fill('in')
+  await setSpare(0.9)
+  expect(await publish('in')).toContain(`\`flockmq rules dead-letters delete split --all --tenant ${tenant}\``)
+  expect(await publish('in', '{"items":[1]}')).toBe('accepted')
+  const key = { tenant, inbox: deadLetterInbox({ kind: 'rule', name: 'split' }) }
+  expect(await resolve(partsOf(0).inbox.deadLetters.edit(key, 'delete', null))).toMatchObject({ messages: 60 })
+  await it.world.run(3_000)
+  expect(await publish('in')).toBe('accepted')
 })
 
 test('the largest stream stops and misses QoS 0, and a smaller one keeps recording', async () => {
