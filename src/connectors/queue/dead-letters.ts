@@ -21,6 +21,8 @@ export async function addDeadLetter(
 ): Promise<boolean> {
   if (!deadLetters.isEnabled) return false
   const isOutbound = kind === 'message' || kind === 'event'
+  const stopped = deadLetters.ceilingRefusal(deadLetterKey(connector), isOutbound)
+  if (stopped !== null) throw stopped
   const stored = isOutbound ? message : { ...message, timestamp: hlc.next(clock.now()) }
   const reason = isOutbound ? 'rejected' : 'unpublishable'
   const limits = backlogLimitsOf(connector.definition.backlog)

@@ -13,7 +13,7 @@ import type { Connector } from '../contract.ts'
 /** The node components that the connectors' message queues depend on. */
 export interface QueueParts {
   inbox: Pick<Inbox, 'connectors' | 'fullQueues' | 'open' | 'detach' | 'insert' | 'lease'> & {
-    deadLetters: Pick<DeadLetterClient, 'isEnabled' | 'add'>
+    deadLetters: Pick<DeadLetterClient, 'isEnabled' | 'add' | 'ceilingRefusal'>
   }
   dist: Pick<Dist, 'change'>
   retain: Pick<Retain, 'match'>

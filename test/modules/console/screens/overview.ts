@@ -49,7 +49,7 @@ export function overviewTests(harness: Harness): void {
       expect((await fetch(`${cluster.nodes[0]!.api}/api/v1${path}`, { headers })).status, path).toBe(403)
     }
 
-    harness.allowFailedRequest(/400.*\/(history|settings|queue-problems|connectors)/)
+    harness.allowFailedRequest(/400.*\/(history|settings|queue-problems|connectors|space)/)
     await page.goto(page.url().replace(/#.*/, `#/overview?of=${encodeURIComponent(`${MARKUP}\u202e`)}`))
     await page.getByRole('alert').getByText('Could not load this.').waitFor()
     expect(await page.getByLabel('Traffic of').textContent()).toBe(`${MARKUP}\\u202E`)

@@ -67,6 +67,21 @@ export function queuesTests(harness: Harness): void {
     await device.endAsync()
   })
 
+  test('Overview and Queues show when space will be short, and what is stopped once it is', async () => {
+    const page = await harness.open('/')
+    const space = { shortInSeconds: 3 * 86_400, node: 'n2', ceilings: [] as object[] }
+    await page.route('**/space', (route) => route.fulfill({ json: space }))
+    await page.reload()
+    await page.getByText('Disk space will be short on n2 in 3 d.').waitFor()
+    const largest = { kind: 'session', name: 'old-test', bytes: 2 ** 30 }
+    const remedy = 'end it with `flockmq sessions end old-test`'
+    Object.assign(space, { shortInSeconds: 0, ceilings: [{ tenant: 'default', bytes: 2 ** 29, largest, remedy }] })
+    await page.goto(page.url().replace(/(#.*)?$/, '#/queues'))
+    await page.getByText('Disk space is short on n2.').waitFor()
+    await page.getByText('end it with flockmq sessions end old-test').waitFor()
+    await harness.checkAccessibility(page)
+  })
+
   test("the commands work on any node, within the token's role and tenant, and are audited", async () => {
     const tenant = 'queues-cli'
     await fill(tenant, 'billing', 'jobs/#')
