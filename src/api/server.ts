@@ -4,7 +4,7 @@ import Fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest }
 import { InvariantError } from '../base/assert.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
-import { coverServer } from '../base/net/fault-boundary.ts'
+import { coverServer, endIfInvariant } from '../base/net/fault-boundary.ts'
 import { PIPELINE_OPTIONS } from '../base/net/http-pipelining.ts'
 import type { Scheduler } from '../base/scheduling/scheduler.ts'
 import type { Clock } from '../base/time/clock.ts'
@@ -133,6 +133,7 @@ export function createServer(
   server.setErrorHandler((error, request, reply) => {
     const problem = problemOfError(error)
     if (problem !== null) return sendProblem(reply, problem)
+    endIfInvariant(error)
     const path = request.routeOptions.url
     log.error({ err: error, method: request.method, path }, 'HTTP API request failed with an unexpected error')
     return sendProblem(reply, problemOf('INTERNAL', "The request failed with an unexpected error: see the node's log"))

@@ -1,5 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
 import type { TenantId } from '../model/ids.ts'
+import type { Charge } from '../rpc/access/caller-memory.ts'
 import { FairPool, remoteHolder } from '../rpc/access/fair-pool.ts'
 import type { Receiver, RouteChange, RouteWatch } from './contract.ts'
 
@@ -13,6 +14,8 @@ export const WATCH_BYTES_MAX = 2 * 1024 * 1024
 /** Estimated memory in bytes of one buffered notification that a subscription changed, not counting its strings. */
 const CHANGE_BYTES = 200
 
+export type WatchCharge = Pick<Charge, 'tryAdd'> | undefined
+
 /** Notifies listeners whenever this node applies a change to the cluster's subscriptions. */
 export class RouteWatches {
   readonly #watches = new Set<BufferedWatch>()
@@ -23,9 +26,9 @@ export class RouteWatches {
     refusal: `Cannot stream subscription changes: this node already has ${WATCHES_MAX} such streams open or reserved`,
   })
 
-  open(tenant: TenantId, holder = remoteHolder(tenant)): RouteWatch {
+  open(tenant: TenantId, holder = remoteHolder(tenant), charge?: WatchCharge): RouteWatch {
     const share = this.#pool.take(holder, 1, (error) => watch.fail(error))
-    const watch: BufferedWatch = new BufferedWatch(tenant, () => {
+    const watch: BufferedWatch = new BufferedWatch(tenant, charge, () => {
       share.release()
       this.#watches.delete(watch)
     })
@@ -56,6 +59,7 @@ export class RouteWatches {
 
 class BufferedWatch implements RouteWatch {
   readonly #tenant: TenantId
+  readonly #charge: WatchCharge
   readonly #unregister: () => void
   #changes: RouteChange[] = []
   #bytes = 0
@@ -63,18 +67,20 @@ class BufferedWatch implements RouteWatch {
   #error: BrokerError | null = null
   #wake: (() => void) | null = null
 
-  constructor(tenant: TenantId, unregister: () => void) {
+  constructor(tenant: TenantId, charge: WatchCharge, unregister: () => void) {
+    this.#charge = charge
     this.#tenant = tenant
     this.#unregister = unregister
   }
 
   add(change: RouteChange): void {
     if (!this.#isOpen || change.tenant !== this.#tenant) return
-    this.#bytes += CHANGE_BYTES + change.filter.length + nameLength(change.receiver)
-    if (this.#bytes > WATCH_BYTES_MAX) {
-      const why = `the caller reads too slowly, and more than ${WATCH_BYTES_MAX} bytes of changes are waiting`
+    const bytes = CHANGE_BYTES + change.filter.length + nameLength(change.receiver)
+    if (this.#bytes + bytes > WATCH_BYTES_MAX || this.#charge?.tryAdd(bytes) === false) {
+      const why = `the caller reads too slowly, and ${this.#bytes} bytes of changes are waiting`
       return this.fail(new BrokerError('OVERLOADED', `The stream of subscription changes ended: ${why}`))
     }
+    this.#bytes += bytes
     this.#changes.push(change)
     this.#wake?.()
   }
@@ -90,6 +96,7 @@ class BufferedWatch implements RouteWatch {
     if (!this.#isOpen) return null
     const changes = this.#changes
     this.#changes = []
+    this.#charge?.tryAdd(-this.#bytes)
     this.#bytes = 0
     return changes
   }

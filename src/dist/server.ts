@@ -19,7 +19,7 @@ const PAGE_BYTES = 1024 * 1024
 
 export interface DistServerParts {
   dist: Pick<Dist, 'match' | 'hasMatchLease' | 'routes'> & {
-    watch(tenant: TenantId, holder?: Holder): RouteWatch
+    watch(tenant: TenantId, holder?: Holder, charge?: CallContext['charge']): RouteWatch
     nearMisses(tenant: TenantId, topic: string, otherTenants: boolean): NearMisses
   }
   /** The id of this node. */
@@ -111,7 +111,11 @@ export class DistServer implements proto.DistRpc {
     const { dist, forwardTo } = this.#parts
     const { tenant } = request
     if (forwardTo !== null) return yield* forwardTo.watchRoutes(request, { signal: call.signal })
-    const watch = dist.watch(tenant as TenantId, call.caller === null ? undefined : holderOf(call.caller, tenant))
+    const watch = dist.watch(
+      tenant as TenantId,
+      call.caller === null ? undefined : holderOf(call.caller, tenant),
+      call.charge,
+    )
     call.signal.addEventListener('abort', () => watch.close())
     try {
       for (let after: string | null = ''; after !== null;) {

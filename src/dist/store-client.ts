@@ -17,6 +17,7 @@ import type {
 } from './contract.ts'
 import type { RouteTable } from './match/table.ts'
 import type { MatchBarrier } from './match-barrier.ts'
+import type { WatchCharge } from './route-watch.ts'
 import { type RouteCommand, routeCommand } from './store/codec.ts'
 import type { RouteOutcome, RouteQuery, RouteQueryResult } from './store/coprocessor.ts'
 import { routeKey, tenantStart } from './store/schema.ts'
@@ -139,8 +140,8 @@ export class DistStoreClient implements Dist {
     }
   }
 
-  watch(tenant: TenantId, holder?: Holder): RouteWatch {
-    if (this.#table.ready()) return this.#table.watches.open(tenant, holder)
+  watch(tenant: TenantId, holder?: Holder, charge?: WatchCharge): RouteWatch {
+    if (this.#table.ready()) return this.#table.watches.open(tenant, holder, charge)
     throw new BrokerError(
       'UNAVAILABLE',
       'Cannot stream subscription changes: this node is still loading its routing table; retry later',

@@ -15,8 +15,17 @@ const BUGS_MAX = 100
 
 const occurrences = new WeakMap<Logger, Map<string, number>>()
 
+/** Ends the process after a broken invariant, from a place where a library or a promise would catch an exception. */
+export function endIfInvariant(error: unknown): void {
+  if (!(error instanceof InvariantError)) return
+  queueMicrotask(() => {
+    throw error
+  })
+}
+
 /** Logs a bug at its 1st, 2nd, 4th, 8th occurrence and so on, because a peer can repeat it at will. */
 export function logBug(log: Logger, fields: object, error: unknown): void {
+  endIfInvariant(error)
   const counts = occurrences.get(log) ?? new Map<string, number>()
   occurrences.set(log, counts)
   // The message can quote the peer's input, so the place of the throw identifies the bug.

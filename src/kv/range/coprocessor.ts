@@ -66,6 +66,8 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
   scanOf?(query: Query): Scan | null
   /** Whether a query reads for a backup. The leader then compares what it has read with other replicas before it responds. */
   isExport?(query: Query): boolean
+  /** The memory of a query's result, if callers cannot reserve it beforehand. Large results are then spread over turns. */
+  resultBytes?(result: QueryResult): number
   /**
    * Returns up to `limit` timed commands, such as session expiries or delayed wills, whose time has come. The leader
    * proposes them like any other commands. The same command can be proposed twice: before it has been applied, or by

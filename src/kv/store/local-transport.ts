@@ -4,6 +4,7 @@ import { FIRST_KEY, within } from '../engine/bytes.ts'
 import { cutFor } from '../range/boundary.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import { rejectIfNeedsSpace } from './health/admission.ts'
+import { QueryTurns } from './query-turns.ts'
 import type { ReplicaSet } from './replica-set.ts'
 import { executeVerified } from './scrub/verified-query.ts'
 import type { StoreContext } from './store-context.ts'
@@ -12,6 +13,7 @@ import type { StoreContext } from './store-context.ts'
 export class LocalTransport implements RangeTransport<unknown, unknown, unknown, unknown> {
   readonly #replicas: ReplicaSet
   readonly #context: StoreContext
+  readonly #turns = new QueryTurns((callback) => this.schedule(callback))
 
   constructor(replicas: ReplicaSet, context: StoreContext) {
     this.#replicas = replicas
@@ -87,10 +89,25 @@ export class LocalTransport implements RangeTransport<unknown, unknown, unknown,
       if (error !== null) answer(error, null)
       else if (!replica.group.singleReplica && this.#isExport(request.query))
         executeVerified(replica, request, clock.now(), answer)
-      else replica.queries.execute(request, clock.now(), answer)
+      else if (this.#turns.isPaused) this.#turns.wait(resume)
+      else replica.queries.execute(request, clock.now(), this.#counting(answer))
+    }
+    // A linearizable read stays valid on the same replica, whose state only advances.
+    const resume = () => {
+      if (state.refusal() === null && this.#replicas.initializedReplica(request.range) === replica) run(null)
+      else this.#query(request, answer)
     }
     if (!request.linearizable || replica.read(run, request.witness)) run(null)
     else runQueue.wake(replica)
+  }
+
+  #counting(answer: QueryCallback<unknown>): QueryCallback<unknown> {
+    const { resultBytes } = this.#replicas.coprocessor
+    if (resultBytes === undefined) return answer
+    return (error, result) => {
+      if (error === null) this.#turns.count(resultBytes(result))
+      answer(error, result)
+    }
   }
 
   /**

@@ -9,7 +9,6 @@
 import { crossed, thresholds } from '../../model/thresholds.ts'
 import { MemoryAccount } from '../memory/account.ts'
 import { MemoryBudget } from '../memory/budget.ts'
-import { isShared } from '../memory/kept-messages.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import type { FlushQueue } from './flush-queue.ts'
 import { PayloadWriter, type Piece, type Sink } from './payload-writer.ts'
@@ -24,6 +23,8 @@ const COPIES_BYTES = 8192
  */
 const WRITES_WAITING_MAX = 16
 const COALESCED_BYTES_MIN = 512
+/** While memory is short, payloads are shared from this part of the usual size on, which costs a second write. */
+const SHORT_SHARED_PART = 1 / 16
 
 /** A pool of buffers of one size. */
 class SlabPool {
@@ -84,6 +85,8 @@ export class WriteBuffer {
   /** The pending bytes that are shared payloads. */
   #sharedBytes = 0
   #payloads: PayloadWriter | null = null
+  /** The unused part of the slabs that the transport still refers to. */
+  #slackBytes = 0
   #chargedBytes = 0
   #closed = false
   /** While true, output is buffered and nothing is written to the socket. */
@@ -109,6 +112,11 @@ export class WriteBuffer {
   /** Bytes buffered here and in the transport. The slow-consumer limit applies to this total. */
   get waitingBytes(): number {
     return this.unsentBytes + this.pendingBytes
+  }
+
+  /** The size from which subscribers share a payload. Thousands of them can stall together, each with one message. */
+  get sharedBytesMin(): number {
+    return thresholds.sharedPayloadBytes * (this.memory.budget.isShort ? SHORT_SHARED_PART : 1)
   }
 
   /**
@@ -137,15 +145,25 @@ export class WriteBuffer {
     } else source.copy(this.buffer!, at, start, end)
   }
 
+  /** Appends whole packets that other subscribers get too. The caller may overwrite them afterwards. */
+  appendCommon(source: Buffer, start: number, end: number): void {
+    if (!this.memory.budget.isShort || end - start < this.sharedBytesMin || this.#closed)
+      this.append(source, start, end)
+    else this.#appendShared(this.memory.keepCopy(source.subarray(start, end)))
+  }
+
   /** Appends the payload or the properties of the message with this timestamp. They must never be overwritten. */
   appendKept(bytes: Uint8Array, timestamp: number): void {
     if (bytes.length === 0 || this.#closed) return
-    if (!isShared(bytes.length)) {
+    if (bytes.length < this.sharedBytesMin) {
       const at = this.reserve(bytes.length)
       return this.buffer!.set(bytes, at)
     }
     crossed('sharedPayloadBytes')
-    const shared = this.memory.keepBytes(bytes, timestamp)
+    this.#appendShared(this.memory.keepBytes(bytes, timestamp))
+  }
+
+  #appendShared(shared: Uint8Array): void {
     this.#full ??= []
     if (this.buffer !== null) {
       this.#full.push({ bytes: copyOf(this.buffer.subarray(0, this.#length)), shared: null })
@@ -304,13 +322,13 @@ export class WriteBuffer {
     this.#payloads?.write(this.sink)
     if (this.#payloads?.isEmpty) this.#payloads = null
     this.unsentBytes = this.sink.writableBytes + (this.#payloads?.waitingBytes ?? 0)
-    if (this.unsentBytes === 0) this.#writesWaiting = 0
+    if (this.unsentBytes === 0) this.#writesWaiting = this.#slackBytes = 0
     if (this.unsentBytes > 0 || this.#chargedBytes > 0) this.#charge()
   }
 
   #charge(): void {
     const unsentBytes = this.#payloads?.ownBytes(this.sink) ?? this.unsentBytes
-    const bytes = unsentBytes + (this.#suspended ? this.pendingBytes - this.#sharedBytes : 0)
+    const bytes = unsentBytes + this.#slackBytes + (this.#suspended ? this.pendingBytes - this.#sharedBytes : 0)
     if (bytes !== this.#chargedBytes) this.memory.charge(0, bytes - this.#chargedBytes)
     this.#chargedBytes = bytes
   }
@@ -330,10 +348,12 @@ export class WriteBuffer {
     const bytes = this.#length === slab.length ? slab : slab.subarray(0, this.#length)
     // If the socket is likely to queue this write, pass it a copy of the bytes. Otherwise a small queued packet would
     // keep our whole pooled buffer in memory, which can be a hundred times larger.
-    const copied = (this.unsentBytes > 0 || this.#waited) && bytes.length <= slab.length / 2
+    const copied =
+      (this.unsentBytes > 0 || this.#waited || this.memory.budget.isShort) && bytes.length <= slab.length / 2
     const own = copied ? copyOf(bytes) : bytes
     if (this.#payloads === null) this.sink.write(own)
     else this.#payloads.push({ bytes: own, shared: null })
+    if (!copied && this.unsentBytes === 0) this.#slackBytes = slab.length - bytes.length
     this.#readUnsent()
     this.#waited = this.unsentBytes > 0
     this.buffer = null

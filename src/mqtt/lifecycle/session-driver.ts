@@ -1,6 +1,7 @@
 import { currentLimits, NO_ENHANCED_AUTH, withSparkplugPermissions } from '../../auth/index.ts'
 import type { Slot } from '../../base/collections/slot-list.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { endIfInvariant } from '../../base/net/fault-boundary.ts'
 import { isPromise } from '../../base/scheduling/is-promise.ts'
 import { wallClock } from '../../base/time/clock.ts'
 import type { InboxSubscription, SessionHandle } from '../../inbox/index.ts'
@@ -560,6 +561,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
         reason: 'The session store is temporarily unavailable',
       })
     }
+    endIfInvariant(error)
     this.#services.log.error({ err: error, tenant }, 'Closing connection: internal error')
     this.step({ type: 'end', reasonCode: REASON.IMPLEMENTATION_SPECIFIC_ERROR, reason: 'Internal error' })
   }

@@ -61,6 +61,12 @@ export class MemoryAccount {
     return this.budget.kept.keepBytes(this.tenant, bytes, timestamp)
   }
 
+  /** Like {@link keepBytes}, for bytes that the caller overwrites later. */
+  keepCopy(bytes: Uint8Array): Uint8Array {
+    this.#countKept(bytes.length)
+    return this.budget.kept.keepCopy(this.tenant, bytes)
+  }
+
   dropBytes(bytes: Uint8Array): void {
     this.#countKept(-bytes.length)
     this.budget.kept.dropBytes(bytes)

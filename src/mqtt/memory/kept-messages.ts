@@ -1,5 +1,5 @@
 import { Buffer } from 'node:buffer'
-import { unpooled } from '../../base/bytes/unpooled.ts'
+import { unpooled, unpooledCopy } from '../../base/bytes/unpooled.ts'
 import { type Message, NO_BYTES } from '../../model/message.ts'
 import { thresholds } from '../../model/thresholds.ts'
 
@@ -76,12 +76,18 @@ export class KeptMessages {
   }
 
   keepBytes(tenant: Tenant, bytes: Uint8Array, timestamp: number): Uint8Array {
-    const kept = this.#byIdentity.get(bytes) ?? this.#findOrAdd(tenant, bytes, `${timestamp} ${bytes.length}`)
+    const kept = this.#byIdentity.get(bytes) ?? this.#findOrAdd(tenant, bytes, `${timestamp} ${bytes.length}`, unpooled)
     kept.holders++
     return kept.bytes
   }
 
-  /** @param bytes a result of {@link keepBytes} */
+  keepCopy(tenant: Tenant, bytes: Uint8Array): Uint8Array {
+    const kept = this.#findOrAdd(tenant, bytes, `${bytes.length}`, unpooledCopy)
+    kept.holders++
+    return kept.bytes
+  }
+
+  /** @param bytes a result of {@link keepBytes} or {@link keepCopy} */
   dropBytes(bytes: Uint8Array): void {
     const kept = this.#byIdentity.get(bytes)!
     if (--kept.holders > 0) return
@@ -90,10 +96,10 @@ export class KeptMessages {
     this.#ledger.charge(kept.tenant, 0, -bytes.length)
   }
 
-  #findOrAdd(tenant: Tenant, bytes: Uint8Array, key: string): KeptBytes {
+  #findOrAdd(tenant: Tenant, bytes: Uint8Array, key: string, own: (bytes: Uint8Array) => Uint8Array): KeptBytes {
     const known = this.#byKey.get(key)
     if (known?.tenant === tenant && Buffer.compare(known.bytes, bytes) === 0) return known
-    const kept = { tenant, holders: 0, bytes: unpooled(bytes), key }
+    const kept = { tenant, holders: 0, bytes: own(bytes), key }
     this.#byIdentity.set(kept.bytes, kept)
     this.#byKey.set(key, kept)
     this.#ledger.charge(tenant, 0, bytes.length)

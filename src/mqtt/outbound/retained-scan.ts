@@ -2,6 +2,7 @@ import type { Message } from '../../model/message.ts'
 import { crossed, exceeds, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
 import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
 import type { MemoryAccount } from '../memory/account.ts'
+import { isShared } from '../memory/kept-messages.ts'
 import { KeptPages, PAGE_MESSAGE_BYTES } from './kept-pages.ts'
 
 /** Pages double from the first size to the largest, which is small enough that a read does not delay other clients. */
@@ -64,7 +65,8 @@ export class RetainedScan {
     if (isRecent === false) this.#ahead!.page.then((page) => page && this.#discard(page), ignore)
     const ahead = isRecent ? await this.#ahead!.page : null
     this.#ahead = null
-    const { messages, next } = ahead ?? (await this.#read(this.#size.bytesMax))
+    const page = ahead ?? (await this.#read(this.#size.bytesMax))
+    const { messages, next } = this.#exceedsShare(page) ? await this.#readInTurn(page) : page
     this.#current = messages
     this.#after = next
     this.#left -= messages.length
@@ -75,6 +77,26 @@ export class RetainedScan {
 
   close(): void {
     this.#pages.close()
+  }
+
+  /** A page has at least one message, so a large one can exceed the share that the page was sized for. */
+  #exceedsShare({ messages }: RetainPage): boolean {
+    const bytes = messages[0]?.payload.length ?? 0
+    return isShared(bytes) && bytes > this.#memory.shareBytes
+  }
+
+  /** Drops a page, and reads it again in the client's turn. */
+  #readInTurn(page: RetainPage): Promise<RetainPage> {
+    const bytes = page.messages[0]!.payload.length
+    this.#discard(page)
+    // The caller still refers to the page.
+    page.messages.length = 0
+    return new Promise((resolve) =>
+      this.#memory.budget.turns.wait(this.#memory, () => {
+        this.#memory.charge(0, bytes)
+        resolve(this.#read(this.#size.bytesMax).finally(() => this.#memory.charge(0, -bytes)))
+      }),
+    )
   }
 
   #discard({ messages }: RetainPage): null {

@@ -107,7 +107,7 @@ export function sendQos0(
     subscriber.dropped(1, 'too-large', topic, 0)
     return 0
   }
-  output.append(buffer, start, start + size)
+  output.appendCommon(buffer, start, start + size)
   output.plainMessages += count
   output.flushIfQueueIsFull()
   return 1

@@ -40,7 +40,9 @@ import { UnsentRetained } from './unsent-retained.ts'
 export interface PacketTarget {
   readonly buffer: Buffer | null
   reserve(size: number): number
-  /** Appends a part of the message with this timestamp, without a copy if it is large. */
+  /** The size from which {@link appendKept} makes no copy. */
+  readonly sharedBytesMin: number
+  /** Appends a part of the message with this timestamp. */
   appendKept(bytes: Uint8Array, timestamp: number): void
   /**
    * Whether the write buffer is too full for `size` more bytes: it would exceed `max` bytes, and the client has not
@@ -313,7 +315,7 @@ export class Outbound {
     if (this.#isSuperseded(publication)) return
     const group = qos > 0 ? target.group : null
     if (group !== null) this.#lastId = 0
-    if (retain || target.subscriptionIds.length > 0 || this.#aliases !== null || publication.isShared) {
+    if (retain || target.subscriptionIds.length > 0 || this.#aliases !== null || this.#isShared(publication)) {
       this.#sendIndividual(publication, qos, retain, false, 0, target.subscriptionIds)
     } else this.#sendTemplate(publication, qos)
     if (group === null) return
@@ -730,9 +732,13 @@ export class Outbound {
     return size
   }
 
+  #isShared({ payloadBytes, properties }: Publication): boolean {
+    return Math.max(payloadBytes, properties.length) >= this.#options.target.sharedBytesMin
+  }
+
   #write(publication: Publication, out: PublishOut, size: number): void {
     const output = this.#options.target
-    if (!publication.isShared) {
+    if (!this.#isShared(publication)) {
       const at = output.reserve(size)
       return void writePublish(output.buffer!, at, out)
     }

@@ -8,7 +8,7 @@ import type { Coprocessor, MutateContext, Mutation, QueryContext, Reader } from 
 import { PendingWritesReader } from '../../kv/range/pending-writes-reader.ts'
 import { isTenantRemoval, type TenantRemoval, withTenantRemoval } from '../../kv/range/tenant-removal.ts'
 import type { TenantId } from '../../model/ids.ts'
-import type { Message } from '../../model/message.ts'
+import { type Message, messageBytes } from '../../model/message.ts'
 import { isPresenceState } from '../../model/presence.ts'
 import { crossed, thresholds } from '../../model/thresholds.ts'
 import {
@@ -124,6 +124,8 @@ export const retainCoprocessor: RetainCoprocessor = {
   query,
   isExport: (request) => request.type === 'export',
   scanOf: (request) => (request.type === 'export' ? exportScan(request) : null),
+  resultBytes: (result) =>
+    result.type === 'page' ? result.messages.reduce((sum, each) => sum + messageBytes(each), 0) : 0,
   alignSplitKey,
   due,
   nextDueMs,

@@ -367,7 +367,17 @@ export class ServiceGateway implements StreamRouter {
     const deadlineMs = Math.max(1, Number(call.getDeadline()) - Date.now())
     const { clock } = this.#options
     const from = call.metadata.get(NODE_AUTH.node)[0] as NodeId | undefined
-    const invocation: Invocation = { method, handler, request, caller, from, deadlineMs, signal: aborter.signal, clock }
+    const invocation: Invocation = {
+      method,
+      handler,
+      request,
+      caller,
+      from,
+      deadlineMs,
+      signal: aborter.signal,
+      clock,
+      charge: charged?.charge,
+    }
     return { invocation, encode: codec.encodeResponse }
   }
 

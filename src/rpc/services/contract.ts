@@ -2,6 +2,7 @@ import type { BrokerError } from '../../base/errors.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import type { NodeId } from '../../model/ids.ts'
 import type { ApiCaller, ApiRole } from '../access/api-access.ts'
+import type { Charge } from '../access/caller-memory.ts'
 
 /** What a server method knows about the call that it handles. */
 export interface CallContext {
@@ -13,6 +14,8 @@ export interface CallContext {
   deadlineMs: number
   /** Aborted when the call ends, for any reason. A streaming method must stop waiting then. */
   signal: AbortSignal
+  /** Takes what a method holds for an operator, until the call ends. */
+  charge?: Pick<Charge, 'tryAdd'> | undefined
 }
 
 /** Decides on the calls that other nodes and workers pass on to this process. */

@@ -1,4 +1,5 @@
 import { BrokerError, errorMessage } from '../../base/errors.ts'
+import { endIfInvariant } from '../../base/net/fault-boundary.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { ApiCaller } from '../access/api-access.ts'
 import type { CallContext } from './contract.ts'
@@ -12,6 +13,7 @@ export interface Invocation extends CallLimits {
   request: object
   caller: ApiCaller | null
   from?: CallContext['from']
+  charge?: CallContext['charge']
   clock: Clock
 }
 
@@ -56,9 +58,9 @@ export class RunningCall {
   readonly #name: string
   #interrupt: (error: unknown) => void = () => {}
 
-  constructor({ method, caller, from, deadlineMs, signal, clock }: Omit<Invocation, 'handler' | 'request'>) {
+  constructor({ method, caller, from, charge, deadlineMs, signal, clock }: Omit<Invocation, 'handler' | 'request'>) {
     this.#name = method.name
-    this.context = { caller, from, deadlineMs, signal: this.#aborter.signal }
+    this.context = { caller, from, charge, deadlineMs, signal: this.#aborter.signal }
     const cancel = () => this.#abort(cancellationOf(method, signal!))
     const expire = () => this.#abort(timeoutOf(method, deadlineMs))
     const cancelTimer = Number.isFinite(deadlineMs) ? clock.after(deadlineMs, expire) : null
@@ -72,7 +74,7 @@ export class RunningCall {
 
   /**
    * Runs one asynchronous step of an RPC handler and waits for its result. Any error is converted to a BrokerError, so
-   * that a call cannot crash the process.
+   * that only a broken invariant ends the process.
    */
   async wait<Result>(step: () => Result | Promise<Result>): Promise<Result> {
     try {
@@ -83,6 +85,7 @@ export class RunningCall {
       })
     } catch (cause) {
       if (cause instanceof BrokerError) throw cause
+      endIfInvariant(cause)
       throw new HandlerBug('UNAVAILABLE', `Cannot handle ${this.#name}: ${errorMessage(cause)}`, { cause })
     }
   }

@@ -1,5 +1,6 @@
 import type { Static } from '@sinclair/typebox'
 import type { Output } from '../../api/schema.ts'
+import { heapCapacity } from '../../base/collections/capacity.ts'
 import { formatEventTime } from '../../base/time/civil-time.ts'
 import { type Clock, sleep } from '../../base/time/clock.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
@@ -63,6 +64,7 @@ const REUSE_MS_MAX = 10_000
  * The result of a session search is cached only if it was expensive, meaning that its scan took at least this many ms.
  */
 const REUSE_SCAN_MS_MIN = 250
+/** A result has up to 1,000 sessions, which take about 1 MiB. */
 const REUSED_MAX = 16
 const HEAD_MS = 1_000
 const NODE_DEADLINE_MS = SAMPLE_MS + 4_000
@@ -114,7 +116,7 @@ export class SessionSearch {
   }
 
   #keep(key: string, tenant: TenantId, result: SearchResult, scanMs: number): void {
-    if (this.#finished.size >= REUSED_MAX) {
+    if (this.#finished.size >= heapCapacity(REUSED_MAX)) {
       const owners = [...this.#finished.values()].map((each) => each.tenant)
       const victim = chooseOwnerToEvict(owners, tenant) ?? tenant
       const oldest = [...this.#finished].find(([, each]) => each.tenant === victim)

@@ -1,7 +1,9 @@
 /** Sends the result of a query of fields as server-sent events or as CSV. */
+
 import type { SinkOf } from '../../api/define-route.ts'
 import { problemOfError } from '../../api/problems.ts'
 import type { Logger } from '../../base/logging.ts'
+import { endIfInvariant } from '../../base/net/fault-boundary.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { FieldsCsv } from '../../stream/fields/csv.ts'
 import type { Gap } from '../../stream/fields/rows.ts'
@@ -49,6 +51,7 @@ export async function sendEvents(
     }
     sink.send('end', query.scan.totals)
   } catch (error) {
+    endIfInvariant(error)
     const problem = problemOfError(error)
     if (problem === null) log.error({ err: error }, 'Query of stream fields failed with an unexpected error')
     const message = problem?.detail ?? "The query failed with an unexpected error: see the node's log"

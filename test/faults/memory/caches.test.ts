@@ -87,6 +87,24 @@ const ROWS: Row[] = [
     },
   },
   {
+    holder: 'the link to a paused node, and the messages that wait for it',
+    mebibytesMax: 32,
+    async fill(node, fleet) {
+      const other = fleet.add(['--seed', node.address], { env: {} })
+      await other.start()
+      await other.ready()
+      await (await rawConnect(other.mqttPort, {})).subscribe('readings')
+      other.signal('SIGSTOP')
+      const client = await rawConnect(node.mqttPort, {})
+      await until('the link is full', async () => {
+        for (let sent = 0; sent < 10_000; sent++) client.sendPublish({ topic: 'readings', payload: 'r'.repeat(200) })
+        await client.expectSilence()
+        return await node.metric('flockmq_messages_dropped_total')
+      })
+      client.drop()
+    },
+  },
+  {
     holder: 'recent events, with user names of 60 KiB',
     mebibytesMax: 8,
     fill: (node) =>

@@ -52,6 +52,11 @@ async function offlineBackEnd(publisher: Peer, filter: string): Promise<void> {
   publisher.acknowledges = false
 }
 
+async function fillStream(publisher: Peer, count: number): Promise<void> {
+  await node.call('POST', '/tenants/acme/streams', { name: 'history', filters: ['readings'] })
+  await publishAll(node, publisher, readings(count))
+}
+
 const ROWS: Record<string, Row> = {
   'incomplete packets': {
     clients: 20,
@@ -240,13 +245,29 @@ const ROWS: Record<string, Row> = {
     fill: (peers) => subscribeMany(peers, 3_000, (i, n) => `site/${i}/device-${n}/state`),
     megabytes: 10,
   },
+  'stream records in flight': {
+    clients: 10,
+    fields: { properties: { receiveMaximum: 30_000 } },
+    settings: { sendMaximum: 30_000 },
+    prepare: (peers, publisher) => fillStream(publisher, 30_000).then(() => withholdAcks(peers)),
+    fill: (peers) => subscribeAll(node, peers, () => '$stream/history@earliest'),
+    megabytes: 15,
+  },
+  'stream records that were read ahead': {
+    clients: 100,
+    fields: ONE_IN_FLIGHT,
+    prepare: (peers, publisher) => fillStream(publisher, 30_000).then(() => withholdAcks(peers)),
+    fill: (peers) => subscribeAll(node, peers, () => '$stream/history@earliest'),
+    megabytes: 3,
+  },
 }
 /** CI runs this many rows. */
 const ROWS_IN_CI = 4
 
 async function chargedBytes(): Promise<number> {
   const metric = await node.scrape()
-  return metric('flockmq_mqtt_held_bytes') + metric('flockmq_mqtt_subscription_bytes')
+  const names = ['mqtt_held_bytes', 'mqtt_subscription_bytes', 'stream_reader_buffered_bytes']
+  return names.reduce((sum, name) => sum + metric(`flockmq_${name}`), 0)
 }
 
 describe.skipIf(skipsSlowDisk())('what is charged agrees with what is held', () => {

@@ -9,21 +9,30 @@ import { FlapGuard } from '../../../src/auth/flapping.ts'
 import { splitLogin } from '../../../src/auth/identity.ts'
 import { SizedMap } from '../../../src/base/collections/bounded-map.ts'
 import { setCapacityShares } from '../../../src/base/collections/capacity.ts'
+import { sleep } from '../../../src/base/time/clock.ts'
 import { AMPLE_PLAN, planMemory } from '../../../src/config/memory-plan.ts'
 import { MatchCache } from '../../../src/dist/match/cache.ts'
 import { CachedTopic } from '../../../src/dist/match/entry.ts'
 import { Interner, LevelBuffer } from '../../../src/dist/match/interner.ts'
+import { RouteWatches, WATCH_BYTES_MAX } from '../../../src/dist/route-watch.ts'
 import { ClientDrops } from '../../../src/events/client-drops.ts'
 import { QueueDrops } from '../../../src/events/queue-drops.ts'
 import type { Insert, InsertTarget } from '../../../src/inbox/contract.ts'
+import { ReadAhead } from '../../../src/inbox/feed/core/read-ahead.ts'
 import { insertAll, toCommand } from '../../../src/inbox/queue/insert.ts'
 import { Qos0Router, type Qos0RouterOptions } from '../../../src/inbox/queue/qos0-router.ts'
+import { decodeEntry, encodeEntry } from '../../../src/inbox/queue/store/queue-entry-codec.ts'
 import { CLEAN_SESSIONS, RepeatFilter } from '../../../src/inbox/repeat-filter.ts'
 import { FamilyCache } from '../../../src/kv/engine/rocksdb/read-cache.ts'
+import { ReadBudget } from '../../../src/kv/flow/read-budget.ts'
 import type { InboxId, TenantId } from '../../../src/model/ids.ts'
 import { type Message, NO_BYTES } from '../../../src/model/message.ts'
 import { TenantBackpressure } from '../../../src/mqtt/routing/tenant-backpressure.ts'
 import { TopicCache } from '../../../src/mqtt/routing/topic-cache.ts'
+import { decodeRecords, encodeRecords } from '../../../src/services/backup/format/index.ts'
+import { SessionSearch } from '../../../src/services/clients/search.ts'
+import { FORMAT, MESSAGE, QUEUED, STREAM_SUBSCRIPTION } from '../../modules/services/backup/sample.ts'
+import { World } from '../../simulation/simulator/world.ts'
 import { fewerInCi } from '../../suite/long.ts'
 
 setFlagsFromString('--expose-gc')
@@ -186,6 +195,36 @@ const COUNTED: [holder: string, boundBytes: number, fill: () => unknown][] = [
     },
   ],
   [
+    'the entries that feeds have read ahead',
+    8 * MIB,
+    () => {
+      const budget = new ReadBudget()
+      const ahead = new ReadAhead(budget)
+      for (let sequence = 1; budget.queueBytes < 8 * MIB; sequence++) {
+        const message = { ...MESSAGE, topic: `meters/${sequence}` }
+        const value = encodeEntry(message, { qos: 1, retain: false, subscriptionIds: [] })
+        ahead.push({ entry: decodeEntry(sequence, 1, false, value), bytes: value.length })
+      }
+      return ahead
+    },
+  ],
+  [
+    'the unread changes of four streams of subscription changes',
+    8 * MIB,
+    () =>
+      repeat(new RouteWatches(), 4, (watches, tenant) => {
+        let charged = 0
+        watches.open(`t${tenant}`, undefined, { tryAdd: (bytes) => (charged += bytes) > 0 })
+        for (let index = 0; charged < WATCH_BYTES_MAX - KIB; index++) {
+          const receiver = { kind: 'inbox', inbox: decoded(`device-${index}`), incarnation: 1 }
+          const options = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 }
+          watches.applied([
+            { op: 'add', tenant: `t${tenant}`, filter: decoded(`commands/${index}`), receiver, options },
+          ])
+        }
+      }),
+  ],
+  [
     'a map with short keys',
     MIB,
     () => repeat(new SizedMap<object>(MIB), 20_000, (map, index) => map.set(`acme\0${index}`, { number: index })),
@@ -200,6 +239,46 @@ test.each(fewerInCi(COUNTED, 4))(
     expect(ratio).toBeLessThan(2)
   },
 )
+
+test.each([
+  ['subscriptions', STREAM_SUBSCRIPTION],
+  ['queued messages', QUEUED],
+])('a restored block of %s: the charged bytes are within a factor of two of the real ones', (_kind, record) => {
+  const block = encodeRecords(FORMAT, Array(10_000).fill(record))
+  let charged = 0
+  const ratio = grownBytes(() => decodeRecords(FORMAT, block, (bytes) => (charged += bytes))) / charged
+  expect(ratio).toBeGreaterThan(0.5)
+  expect(ratio).toBeLessThan(2)
+})
+
+test('the reused results of searches are within their bound', async () => {
+  const world = new World({ seed: 1 })
+  const head = (index: number) => ({ inbox: wide(index, 64), user: wide(index, 32), address: '192.0.2.1', protocol: 5 })
+  const list = async () => {
+    await sleep(world.clock, 1_000)
+    return {
+      heads: Array.from({ length: 1_000 }, (_, index) => ({
+        ...head(index),
+        queuedMessages: 1,
+        node: null,
+        detachedAtMs: null,
+      })),
+      next: null,
+    }
+  }
+  const nodes = { all: async () => ({ answers: [], silent: [] }) }
+  const search = new SessionSearch({ clock: world.clock, nodes, inbox: { list } })
+  const filter = { text: '', user: null, protocol: null, persistent: null }
+  const query = { filter, client: null, state: null, node: null, sort: 'backlog', after: '', limit: 1_000 }
+  const before = liveBytes()
+  for (let round = 0; round < 4; round++) {
+    const sizes = [0, 1, 2, 3].map(async (index) => (await search.search(`t${round}-${index}`, query)).sessions.length)
+    await world.run(1_001)
+    expect(await Promise.all(sizes)).toEqual(Array(4).fill(1_000))
+  }
+  measured.add(search)
+  expect(liveBytes() - before).toBeLessThan(3 * MIB)
+})
 
 const FLAPPING = { enabled: true, disconnectsMax: 15, windowSeconds: 60, banSeconds: 300, clientsMax: 5_000 }
 

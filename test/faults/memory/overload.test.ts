@@ -56,6 +56,42 @@ describe.runIf(canLimitMemory())('a message of 1 MB goes to 600 subscribers that
   }
 })
 
+describe.runIf(canLimitMemory())('subscribers of a node in 512 MiB', LONG, () => {
+  test('600 devices each subscribe to their own retained message of 1 MB', async () => {
+    const node = await startSmall(CGROUP)
+    const publisher = await Peer.connect(node, { clientId: 'publisher' })
+    const payload = randomBytes(1_000_000)
+    for (const i of upTo(600)) await publishAll(node, publisher, [{ topic: `firmware/${i}`, payload, retain: true }])
+    const devices = await Peer.crowd(node, 600, (i) => ({ clientId: `d${i}` }))
+    await whileServingAnother(node, async () => {
+      await subscribeAll(node, devices, (i) => `firmware/${i}`)
+      await untilSum(node, devices, 600, received)
+    })
+    for (const { payloads } of devices) expect(payloads).toEqual([crc32(payload)])
+  })
+
+  test.each([
+    [6_000, 1],
+    [30_000, 0],
+    [30_000, 1],
+  ])('10,000 stall together on messages of %i bytes at QoS %i', async (bytes, qos) => {
+    const node = await startSmall(CGROUP)
+    const subscribers = await Peer.crowd(node, 10_000, (i) => ({ clientId: `s${i}` }))
+    for (const peer of subscribers) peer.onSuback = () => peer.socket.pause()
+    await subscribeAll(node, subscribers, () => 'news', qos)
+    const publisher = await Peer.connect(node, { clientId: 'publisher' })
+    const message = { topic: 'news', payload: randomBytes(bytes), qos }
+    // The kernel's buffers fill first. The node then holds a message for each subscriber, and sends no further ones.
+    await until('no subscriber takes another message', async () => {
+      const before = await node.metric('flockmq_mqtt_publish_sent_total')
+      await publishAll(node, publisher, [message, { topic: 'end' }])
+      return (await node.metric('flockmq_mqtt_publish_sent_total')) === before
+    })
+    expect(await node.metric('flockmq_mqtt_shed_total')).toBe(0)
+    await whileServingAnother(node, async () => {})
+  })
+})
+
 test.runIf(canLimitMemory())(
   '200 TLS subscribers are taken over while 8 MB wait for each, and read on',
   LONG,

@@ -228,6 +228,22 @@ test('a broken invariant still ends the process', async () => {
   await expectExit({ ...IN_FRAME, kind: 'invariant' }, () => converse(node, 'wss', validOn('wss')))
 })
 
+test('a broken invariant in an API request ends the process', { tags: 'long' }, async () => {
+  const bug = { name: 'a request', file: 'api/admission.ts', method: 'AdmittedRequest.run', kind: 'invariant' }
+  await expectExit(bug, () => converse(node, 'api', validOn('api')))
+})
+
+test('a broken invariant in a gRPC method ends the process', { tags: 'long' }, async () => {
+  const session = connect(`http://127.0.0.1:${node.process.port('rpc')}`).on('error', () => {})
+  await expectExit(
+    { name: 'a method', file: 'mqtt/client.ts', method: 'MqttServiceClient.pages', kind: 'invariant' },
+    () => {
+      const stream = session.request(Object.fromEntries([...grpcHeaders(LIST_CLIENTS), AUTHORIZATION]))
+      stream.on('error', () => {}).end(grpcMessage(protoField(1, 'default')))
+    },
+  )
+})
+
 test('a bug in an open session still ends the process', { tags: 'long' }, async () => {
   const client = new WebSocket(`ws://127.0.0.1:${node.process.port('ws')}/mqtt`, 'mqtt')
   await once(client, 'open')

@@ -77,6 +77,18 @@ test('a watch fails if its reader falls too far behind', async () => {
   await expect(stream.next()).rejects.toMatchObject({ code: 'OVERLOADED' })
 })
 
+test('a watch charges its unread changes, and fails if its caller has no memory for them', async () => {
+  const watches = new RouteWatches()
+  let held = 0
+  const watch = watches.open(tenant, undefined, { tryAdd: (bytes) => held + bytes <= 1_000 && (held += bytes) >= 0 })
+  watches.applied([added('a'), added('b')])
+  expect(held).toBeGreaterThan(400)
+  expect(await watch.next()).toHaveLength(2)
+  expect(held).toBe(0)
+  watches.applied([added('a'.repeat(1_000))])
+  await expect(watch.next()).rejects.toMatchObject({ code: 'OVERLOADED' })
+})
+
 test('a tenant that has all the watches it may have loses one to another tenant', async () => {
   const watches = new RouteWatches()
   const open = (name: string) => watches.open(name as TenantId, { key: name, isOperator: false })

@@ -1,10 +1,11 @@
 /** Converts between records and the protobuf bodies of a backup's blocks. */
 import type { Reader, Type } from 'protobufjs'
 import { asBuffer } from '../../../base/bytes/binary.ts'
-import { errorMessage } from '../../../base/errors.ts'
+import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import { protobuf } from '../../../base/io/libraries.ts'
 import { type Message, NO_BYTES, NO_EXPIRY, type QoS, setWithdrawal } from '../../../model/message.ts'
 import type * as proto from '../../../rpc/generated/backup.ts'
+import { decodedBytesOf } from '../../../rpc/services/decoded-size.ts'
 import { checkFieldCount } from '../../../rpc/services/field-count.ts'
 import { storedSchemaOf, withDefaults } from '../../../rpc/services/schema.ts'
 import { BLOCK_RECORDS_MAX } from './blocks.ts'
@@ -89,14 +90,19 @@ export function encodeRecords(format: RecordFormat, records: Iterable<BackupReco
 
 /**
  * Decodes the body of a record block and validates each record by itself. Payloads are views into `body`.
+ * @param charge called with the memory of each record before it is decoded. It may throw a BrokerError.
  * @throws BackupFormatError
  */
-export function decodeRecords(format: RecordFormat, body: Uint8Array): BackupRecord[] {
+export function decodeRecords(
+  format: RecordFormat,
+  body: Uint8Array,
+  charge?: (bytes: number) => void,
+): BackupRecord[] {
   const reader = protobuf().Reader.create(asBuffer(body))
   const records: BackupRecord[] = []
   while (reader.pos < reader.len) {
     if (records.length === BLOCK_RECORDS_MAX) throw damaged(`a block has more than ${BLOCK_RECORDS_MAX} records`)
-    const record = readRecord(format, reader)
+    const record = readRecord(format, reader, charge)
     const problem = format.problemOf(record)
     if (problem !== null) throw damaged(`a ${record.type} record has ${problem}`)
     records.push(record)
@@ -108,7 +114,7 @@ export function decodeRecords(format: RecordFormat, body: Uint8Array): BackupRec
 const RECORD_FIELDS_MAX = 100_000
 
 /** Reads one `Record`. Its fields come from the format, not from backup.proto. As in any oneof, the last one counts. */
-function readRecord(format: RecordFormat, block: Reader): BackupRecord {
+function readRecord(format: RecordFormat, block: Reader, charge?: (bytes: number) => void): BackupRecord {
   let type: RecordType | undefined
   let fields: object | undefined
   try {
@@ -121,11 +127,13 @@ function readRecord(format: RecordFormat, block: Reader): BackupRecord {
       else {
         const bytes = reader.bytes()
         checkFieldCount(bytes, RECORD_FIELDS_MAX)
+        charge?.(decodedBytesOf(known.schema(), bytes))
         fields = known.schema().decode(bytes)
       }
       type = known ?? type
     }
   } catch (error) {
+    if (error instanceof BrokerError) throw error
     throw damaged(`a record cannot be decoded (${errorMessage(error)})`)
   }
   if (type === undefined) {

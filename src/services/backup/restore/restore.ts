@@ -18,15 +18,17 @@ export const BATCH_RECORDS_MAX = 10_000
  * Restores one batch of a backup's records into a running cluster. It keeps nothing between batches, and repeating a
  * batch changes nothing.
  * @param block a protobuf RecordBlock
+ * @param charge takes the memory of the decoded records, before any is restored
  */
 export async function restoreBatch(
   parts: RestoreParts,
   block: Uint8Array,
   options: RestoreOptions,
+  charge?: (bytes: number) => void,
 ): Promise<RestoreReport> {
   checkGate(parts, 'backup')
   const { format } = parts
-  const records = decodeRecords(format, block)
+  const records = decodeRecords(format, block, charge)
   if (records.length > BATCH_RECORDS_MAX) {
     throw new BrokerError('INVALID_ARGUMENT', `Cannot restore more than ${BATCH_RECORDS_MAX} records in one request`)
   }

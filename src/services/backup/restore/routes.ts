@@ -67,10 +67,10 @@ export function restoreRoute(
     body: 'bytes',
     bodyBytesMax: BLOCK_BYTES_MAX,
     result: reportOf(parts.format),
-    handle: async ({ params, query, body }) => {
+    handle: async ({ params, query, body, charge }) => {
       requireCluster({ dryRun: query.dryRun === 'true', isEmpty: body.length === 0 })
       await control.beforeBatch(params.backup, query.dryRun !== 'true' && body.length > 0)
-      return await restoreBatch(parts, body, {
+      const options = {
         backup: params.backup,
         replace: query.replace === 'true',
         dryRun: query.dryRun === 'true',
@@ -81,7 +81,8 @@ export function restoreRoute(
         redirectBacklog: query.redirectBacklog?.split(','),
         publishOverdue: query.publishOverdue === 'true',
         replaceFirstUser: query.replaceFirstUser === 'true',
-      })
+      }
+      return await restoreBatch(parts, body, options, (bytes) => charge.add(bytes))
     },
   })
 }
