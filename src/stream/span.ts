@@ -4,7 +4,7 @@ import type { Jump, PartitionPage, PartitionRead, StreamRecord } from './contrac
 import { stampOf } from './stamp.ts'
 
 /** Approximate memory of a decoded record, in addition to its text and bytes. */
-const RECORD_OVERHEAD_BYTES = 256
+const RECORD_OVERHEAD_BYTES = 450
 
 /** A read of no records, which only returns the partition's bounds. */
 export const BOUNDS_ONLY: PartitionRead = { filter: null, start: 0, end: 0, messagesMax: 1, bytesMax: 1 }

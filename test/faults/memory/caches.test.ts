@@ -105,6 +105,14 @@ const ROWS: Row[] = [
     },
   },
   {
+    holder: "the console's topic tree, with topics of 500 bytes",
+    mebibytesMax: 24,
+    async fill(node) {
+      await node.call('GET', '/tenants/default/topics')
+      await publishAll(node, 20_000, (index) => wide(index, 500))
+    },
+  },
+  {
     holder: 'recent events, with user names of 60 KiB',
     mebibytesMax: 8,
     fill: (node) =>
