@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/time/clock.ts'
-import { LINGER_MS, TLS_HIGH_WATER_BYTES, type Transport } from '../listener/contract.ts'
+import { LINGER_MS, TLS_RECORD_BYTES, type Transport } from '../listener/contract.ts'
 
 /**
  * Ends a TLS transport after `rest`. TLS copies all that it is given, and a closed connection has no account, so it gets one
@@ -9,14 +9,14 @@ export function endInSlices(transport: Transport, rest: Buffer[], clock: Pick<Cl
   const cancel = clock.after(LINGER_MS, () => transport.destroy())
   rest.reverse()
   const write = (): void => {
-    while (transport.writableBytes < TLS_HIGH_WATER_BYTES) {
+    while (transport.writableBytes < TLS_RECORD_BYTES) {
       const bytes = rest.pop()
       if (bytes === undefined) {
         cancel()
         return transport.end()
       }
-      if (bytes.length > TLS_HIGH_WATER_BYTES) rest.push(bytes.subarray(TLS_HIGH_WATER_BYTES))
-      transport.write(bytes.subarray(0, TLS_HIGH_WATER_BYTES))
+      if (bytes.length > TLS_RECORD_BYTES) rest.push(bytes.subarray(TLS_RECORD_BYTES))
+      transport.write(bytes.subarray(0, TLS_RECORD_BYTES))
     }
   }
   transport.onData = () => {}

@@ -15,6 +15,8 @@ export interface Flushable {
 export class FlushQueue {
   /** Total bytes in the write buffers of all connections. Each buffer updates this total itself. */
   pendingBytes = 0
+  /** Counts the turns of the event loop that had reads or output. */
+  turns = 0
   /**
    * The write buffers that wait to be flushed. Allocated lazily: V8 grows an empty array to 17 slots on the first push,
    * and under low load only one slot is used.
@@ -77,6 +79,7 @@ export class FlushQueue {
   }
 
   #turn(): void {
+    this.turns++
     this.#scheduled = false
     this.#counting = false
     this.#quiet = this.#reads <= thresholds.quietReadsMax

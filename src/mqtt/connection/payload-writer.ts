@@ -1,5 +1,5 @@
 import { Fifo } from '../../base/collections/fifo.ts'
-import { TLS_HIGH_WATER_BYTES } from '../listener/contract.ts'
+import { TLS_RECORD_BYTES } from '../listener/contract.ts'
 import type { MemoryAccount } from '../memory/account.ts'
 
 /** The part of a transport that output is written to. */
@@ -19,7 +19,7 @@ export interface Piece {
 
 /**
  * What a transport is given ahead of the kernel. TLS copies all that it is given, so it gets a large payload in slices,
- * which are smaller while memory is short. No bound is below its socket's high-water mark, so a drain event follows.
+ * which are smaller while memory is short. The bound for plain text is its socket's high-water mark, so a drain event follows.
  */
 const ENCRYPTED_BYTES_MAX = 256 * 1024
 const PLAIN_BYTES = 64 * 1024
@@ -87,7 +87,7 @@ export class PayloadWriter {
 
   get #aheadBytes(): number {
     if (!this.#isEncrypted) return PLAIN_BYTES
-    return this.#memory.budget.isShort ? TLS_HIGH_WATER_BYTES : ENCRYPTED_BYTES_MAX
+    return this.#memory.budget.isShort ? TLS_RECORD_BYTES : ENCRYPTED_BYTES_MAX
   }
 
   #finishFirst(): void {

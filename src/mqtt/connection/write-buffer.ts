@@ -23,6 +23,8 @@ const COPIES_BYTES = 8192
  */
 const WRITES_WAITING_MAX = 16
 const COALESCED_BYTES_MIN = 512
+/** TLS completes a write only in the next turn, so its client counts as stalled after this many turns without progress. */
+const STALLED_TURNS = 3
 /** While memory is short, payloads are shared from this part of the usual size on, which costs a second write. */
 const SHORT_SHARED_PART = 1 / 16
 
@@ -88,6 +90,9 @@ export class WriteBuffer {
   /** The unused part of the slabs that the transport still refers to. */
   #slackBytes = 0
   #chargedBytes = 0
+  /** For TLS: the bytes that the transport has sent, and the last turn in which it made progress or began a write. */
+  #sentBytes = 0
+  #progressTurn = 0
   #closed = false
   /** While true, output is buffered and nothing is written to the socket. */
   #suspended = false
@@ -131,7 +136,8 @@ export class WriteBuffer {
     if (this.#suspended) return this.waitingBytes > 0
     this.flush()
     this.#readUnsent()
-    return this.unsentBytes > 0 && this.unsentBytes + this.pendingBytes + size > max
+    const isStalled = !this.isEncrypted || this.#queue.turns - this.#progressTurn >= STALLED_TURNS
+    return this.unsentBytes > 0 && this.unsentBytes + this.pendingBytes + size > (isStalled ? max : limit)
   }
 
   /** Appends a copy of the bytes of `source` from `start` up to `end` to the client's output. */
@@ -321,9 +327,17 @@ export class WriteBuffer {
   #readUnsent(): void {
     this.#payloads?.write(this.sink)
     if (this.#payloads?.isEmpty) this.#payloads = null
+    const wasIdle = this.unsentBytes === 0
     this.unsentBytes = this.sink.writableBytes + (this.#payloads?.waitingBytes ?? 0)
+    if (this.isEncrypted) this.#noteProgress(wasIdle)
     if (this.unsentBytes === 0) this.#writesWaiting = this.#slackBytes = 0
     if (this.unsentBytes > 0 || this.#chargedBytes > 0) this.#charge()
+  }
+
+  #noteProgress(wasIdle: boolean): void {
+    const sentBytes = this.writtenBytes - this.unsentBytes
+    if (wasIdle || sentBytes !== this.#sentBytes) this.#progressTurn = this.#queue.turns
+    this.#sentBytes = sentBytes
   }
 
   #charge(): void {

@@ -26,7 +26,7 @@ export interface Transport {
    * Called once as the last callback, even after {@link end} or {@link destroy}. The error is null for a clean close.
    */
   onClose: (error: Error | null) => void
-  /** Called when all output is sent after a {@link write} returned false. May also be called spuriously. */
+  /** Called when all output is sent after a {@link write} returned false. With TLS, it follows any write. It may also be spurious. */
   onDrain: () => void
   /**
    * Writes bytes, which must not be modified until {@link writableBytes} is 0. Callers should batch and write once per
@@ -293,8 +293,8 @@ export interface CertificateCounters {
 /** `ticket` is set if admission control has already admitted the connection. The handler must end it. */
 export type ConnectionHandler = (transport: Transport, info: ConnectionInfo, ticket: Ticket | null) => void
 
-/** What a TLS socket buffers before it stops reading, and before a write asks for {@link Transport.onDrain}. */
-export const TLS_HIGH_WATER_BYTES = 16 * 1024
+/** The size of a TLS record. A transport gets slices of this size where its copies must stay small. */
+export const TLS_RECORD_BYTES = 16 * 1024
 
 /**
  * Time in ms that the peer gets to read the last bytes and close its side, after this side has ended the connection.

@@ -4,8 +4,10 @@
  * Hot path: every byte in and out passes here, so this class adds only one function call on top of Node's own socket
  * (bench: `pairs`, `fan-out`).
  */
+
 import type { Socket } from 'node:net'
 import { LINGER_MS, type Transport } from './contract.ts'
+import { tlsDrainOf } from './tls-drain.ts'
 
 /** The longest time to linger that a caller may request. */
 export const LINGER_MS_MAX = 300_000
@@ -23,6 +25,7 @@ export class SocketTransport implements Transport {
   protected ended = false
   protected error: Error | null = null
   #socket: Socket | null = null
+  #onWritten: (() => void) | undefined
   #started = false
   #paused = false
   #linger: NodeJS.Timeout | null = null
@@ -30,6 +33,7 @@ export class SocketTransport implements Transport {
   /** Connects the transport to its socket. Reading begins with {@link start}. */
   attach(socket: Socket): void {
     this.#socket = socket
+    this.#onWritten = tlsDrainOf(socket)
     socket.pause()
     socket.on('data', (buffer: Buffer) => this.onData(buffer))
     socket.on('drain', () => this.onDrain())
@@ -47,7 +51,7 @@ export class SocketTransport implements Transport {
 
   write(buffer: Buffer): boolean {
     if (this.ended) return false
-    return this.#socket!.write(buffer)
+    return this.#socket!.write(buffer, this.#onWritten)
   }
 
   get writableBytes(): number {

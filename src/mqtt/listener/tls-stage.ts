@@ -9,7 +9,7 @@ import type { Clock } from '../../base/time/clock.ts'
 import { describeTlsError } from '../../rpc/tls/tls-failure.ts'
 import { RESUMPTION_SECONDS_MAX, tlsPolicy } from '../../rpc/tls/tls-policy.ts'
 import type { Credentials } from './certificates.ts'
-import { type ListenerOptions, type StageContext, TLS_HIGH_WATER_BYTES, type TlsOptions } from './contract.ts'
+import type { ListenerOptions, StageContext, TlsOptions } from './contract.ts'
 import { fail, type Handshake, reportStart, TLS_MS_MAX, takeCertificate } from './handshake.ts'
 import { Issuers } from './issuers.ts'
 import { readPeerCertificate } from './peer-certificate.ts'
@@ -74,7 +74,6 @@ export class TlsStage {
     this.#issuers = issuersOf(credentials)
     this.#server = createServer({
       ...secureOptions(credentials, options.tls),
-      highWaterMark: TLS_HIGH_WATER_BYTES,
       ALPNCallback: (offer) => {
         try {
           return options.type === 'tls' ? selectMqttProtocol(offer) : selectHttpProtocol(offer)

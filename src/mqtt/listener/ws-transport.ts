@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net'
 import type { WebSocket } from 'ws'
 import { LINGER_MS, type Transport } from './contract.ts'
+import { tlsDrainOf } from './tls-drain.ts'
 import { WsFrames } from './ws-frames.ts'
 
 /**
@@ -28,6 +29,7 @@ export class WsTransport implements Transport {
   readonly #ws: WebSocket
   readonly #socket: Socket
   readonly #frames: WsFrames
+  readonly #onWritten: (() => void) | undefined
   #ended = false
   #error: Error | null = null
   #linger: NodeJS.Timeout | null = null
@@ -39,6 +41,7 @@ export class WsTransport implements Transport {
   constructor(ws: WebSocket, socket: Socket) {
     this.#ws = ws
     this.#socket = socket
+    this.#onWritten = tlsDrainOf(socket)
     const listeners = socket.listeners('data') as ((chunk: Buffer) => void)[]
     const pass = (frame: Buffer) => {
       for (const listener of listeners) listener.call(socket, frame)
@@ -63,7 +66,7 @@ export class WsTransport implements Transport {
 
   write(buffer: Buffer): boolean {
     if (this.#ended || this.#wsClosed) return false
-    this.#ws.send(buffer, BINARY)
+    this.#ws.send(buffer, BINARY, this.#onWritten)
     // Decide whether the caller can keep writing. `bufferedAmount` alone would overstate the unsent output: until the
     // next event loop turn, it still counts corked writes that the kernel has already accepted. So check
     // `writableNeedDrain` too.

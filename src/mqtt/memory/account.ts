@@ -94,6 +94,7 @@ export class MemoryAccount {
   #countKept(bytes: number): void {
     this.#keptBytes += bytes
     if (!this.#isClosed) this.#countHolder(this.bytes > 0)
+    if (bytes < 0) this.budget.turns.released()
   }
 
   #countHolder(isHolder: boolean): void {

@@ -12,6 +12,8 @@ import { Turns } from './turns.ts'
 /** Memory is short above this part of the budget. On the heap it is less, because garbage collection needs free space. */
 const SHORT_SHARE = 1 / 2
 const SHORT_HEAP_SHARE = 1 / 4
+/** Above this part of the budget, even work that is slow in turns takes them. */
+const NEARLY_FULL_SHARE = 3 / 4
 /** The part of the budget that is then divided equally. It applies to each holder of a client, so it is small. */
 const DIVIDED_SHARE = 1 / 8
 
@@ -64,6 +66,10 @@ export class MemoryBudget implements MemorySize {
   /** The used part of the budget, by whichever limit is nearer. Above 1, the budget is exceeded. */
   get load(): number {
     return Math.max(this.bytes / this.#bytesMax, this.heapBytes / this.#heapBytesMax)
+  }
+
+  get isNearlyFull(): boolean {
+    return this.load > NEARLY_FULL_SHARE
   }
 
   setLimit({ bytes, heapBytes }: MemorySize): void {

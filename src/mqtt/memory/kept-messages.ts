@@ -81,6 +81,11 @@ export class KeptMessages {
     return kept.bytes
   }
 
+  /** Whether these bytes are a large payload that only one holder keeps, so that dropping it frees them. */
+  hasOneHolder(bytes: Uint8Array): boolean {
+    return this.#byIdentity.get(bytes)?.holders === 1
+  }
+
   keepCopy(tenant: Tenant, bytes: Uint8Array): Uint8Array {
     const kept = this.#findOrAdd(tenant, bytes, `${bytes.length}`, unpooledCopy)
     kept.holders++

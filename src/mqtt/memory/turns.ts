@@ -13,6 +13,8 @@ interface Waiter {
   readonly account: Account
   /** Starts the work, and charges it before it returns. */
   readonly start: () => void
+  /** Returns false once the work may start out of turn. */
+  readonly mustWait: (() => boolean) | undefined
 }
 
 interface Line {
@@ -38,10 +40,10 @@ export class Turns {
   }
 
   /** Calls `start` in the client's turn, or when memory is no longer short. It never does so synchronously. */
-  wait(account: Account, start: () => void): void {
+  wait(account: Account, start: () => void, mustWait?: () => boolean): void {
     const line = this.#lines.get(account.tenant) ?? { waiting: new Fifo<Waiter>(), current: null, untilMs: 0 }
     this.#lines.set(account.tenant, line)
-    line.waiting.push({ account, start })
+    line.waiting.push({ account, start, mustWait })
     this.released()
   }
 
@@ -56,7 +58,7 @@ export class Turns {
     this.#isReviewDue = false
     const nowMs = this.#clock.monotonic()
     for (const [tenant, line] of this.#lines) {
-      while (line.current === null || line.current.bytes <= line.current.shareBytes || nowMs >= line.untilMs) {
+      while (mayAdvance(line, nowMs)) {
         const next = line.waiting.shift()
         if (next === undefined) {
           this.#lines.delete(tenant)
@@ -68,4 +70,9 @@ export class Turns {
       }
     }
   }
+}
+
+function mayAdvance({ current, untilMs, waiting }: Line, nowMs: number): boolean {
+  if (current === null || current.bytes <= current.shareBytes || nowMs >= untilMs) return true
+  return waiting.peek()?.mustWait?.() === false
 }

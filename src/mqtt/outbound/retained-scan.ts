@@ -2,7 +2,6 @@ import type { Message } from '../../model/message.ts'
 import { crossed, exceeds, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
 import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
 import type { MemoryAccount } from '../memory/account.ts'
-import { isShared } from '../memory/kept-messages.ts'
 import { KeptPages, PAGE_MESSAGE_BYTES } from './kept-pages.ts'
 
 /** Pages double from the first size to the largest, which is small enough that a read does not delay other clients. */
@@ -66,7 +65,7 @@ export class RetainedScan {
     const ahead = isRecent ? await this.#ahead!.page : null
     this.#ahead = null
     const page = ahead ?? (await this.#read(this.#size.bytesMax))
-    const { messages, next } = this.#exceedsShare(page) ? await this.#readInTurn(page) : page
+    const { messages, next } = this.#mustTakeTurn(page) ? await this.#readInTurn(page) : page
     this.#current = messages
     this.#after = next
     this.#left -= messages.length
@@ -80,23 +79,26 @@ export class RetainedScan {
   }
 
   /** A page has at least one message, so a large one can exceed the share that the page was sized for. */
-  #exceedsShare({ messages }: RetainPage): boolean {
-    const bytes = messages[0]?.payload.length ?? 0
-    return isShared(bytes) && bytes > this.#memory.shareBytes
+  #mustTakeTurn({ messages: [first] }: RetainPage): boolean {
+    const { budget } = this.#memory
+    if (first === undefined || !budget.isNearlyFull) return false
+    return first.payload.length > this.#memory.shareBytes && budget.kept.hasOneHolder(first.payload)
   }
 
-  /** Drops a page, and reads it again in the client's turn. */
+  /** Drops a page, and reads it again in the client's turn, or as soon as the budget has space. */
   #readInTurn(page: RetainPage): Promise<RetainPage> {
+    const memory = this.#memory
     const bytes = page.messages[0]!.payload.length
     this.#discard(page)
     // The caller still refers to the page.
     page.messages.length = 0
-    return new Promise((resolve) =>
-      this.#memory.budget.turns.wait(this.#memory, () => {
-        this.#memory.charge(0, bytes)
-        resolve(this.#read(this.#size.bytesMax).finally(() => this.#memory.charge(0, -bytes)))
-      }),
-    )
+    return new Promise((resolve) => {
+      const read = (): void => {
+        memory.charge(0, bytes)
+        resolve(this.#read(this.#size.bytesMax).finally(() => memory.charge(0, -bytes)))
+      }
+      memory.budget.turns.wait(memory, read, () => memory.budget.isNearlyFull)
+    })
   }
 
   #discard({ messages }: RetainPage): null {

@@ -3,6 +3,8 @@ import { describe, expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../../src/base/time/clock.ts'
 import { FlushQueue } from '../../../../src/mqtt/connection/flush-queue.ts'
 import { WriteBuffer } from '../../../../src/mqtt/connection/write-buffer.ts'
+import { MemoryAccount } from '../../../../src/mqtt/memory/account.ts'
+import { MemoryBudget } from '../../../../src/mqtt/memory/budget.ts'
 import { seeds } from '../../../simulation/simulator/seeds.ts'
 import { FakeTransport } from './fake-transport.ts'
 
@@ -48,6 +50,24 @@ describe('output', () => {
     turn()
     expect(sink.written.map(String)).toEqual(['one two three'])
     expect(output.waitingBytes).toBe(0)
+  })
+
+  test('over TLS is held to its share of short memory only after some turns without progress', () => {
+    const { queue, sink, turn } = setup()
+    const budget = new MemoryBudget()
+    budget.setLimit({ bytes: 8_000, heapBytes: 8_000 })
+    const memory = new MemoryAccount(budget, 'output')
+    memory.charge(0, 5_000)
+    const output = new WriteBuffer(sink, queue, undefined, memory)
+    output.isEncrypted = sink.stuck = true
+    output.append(Buffer.alloc(1_500), 0, 1_500)
+    const isFull = [0, 1, 2, 3].map(() => {
+      const result = output.isFull(100, 1_000_000)
+      queue.readEnded()
+      turn()
+      return result
+    })
+    expect(isFull).toEqual([false, false, false, true])
   })
 
   test('queued behind unsent bytes uses little more memory than its size', () => {

@@ -46,6 +46,15 @@ class TlsClient extends Client {
 }
 
 describe('tls', () => {
+  test('onDrain follows a small write too, because TLS completes none synchronously', async () => {
+    const { listener, seen } = await open({ type: 'tls', tls: SERVER })
+    new TlsClient(listener.port).socket.write('hello')
+    await until(() => seen.length === 1)
+    seen[0]!.transport.write(Buffer.alloc(100))
+    await until(() => seen[0]!.drained > 0)
+    expect(seen[0]!.transport.writableBytes).toBe(0)
+  })
+
   test('bytes pass both ways; ALPN is mqtt', async () => {
     const { listener, seen } = await open({ type: 'tls', tls: SERVER })
     const client = new TlsClient(listener.port)

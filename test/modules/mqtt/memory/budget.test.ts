@@ -240,3 +240,37 @@ describe.each([
     expect(await subscribe(await connect('other', 'c'), 'commands')).toBe(1)
   })
 })
+
+describe('a fleet that stalls while memory is short', () => {
+  test.each([0, 1] as const)(
+    'a message of 8 KiB at QoS %i exists once for the subscribers that stall on it',
+    async (qos) => {
+      const harness = await start(4 * MIB)
+      await makeShort(harness)
+      const subscribers = []
+      for (const _ of upTo(10)) subscribers.push(await stuck(harness, 'news', qos))
+      const before = held(harness)
+      await publishMany(harness, await harness.connect(), 'news', 1, qos)
+      expect(held(harness) - before).toBeLessThan(32 * KIB)
+      for (const { transport } of subscribers) transport.drain()
+      await harness.settle()
+      for (const subscriber of subscribers) expect(subscriber.payloads()).toEqual(['\0'.repeat(8 * KIB)])
+    },
+  )
+
+  test('a large retained message does not wait for stalled subscribers of the same one', async () => {
+    const harness = await start(4 * MIB)
+    await makeShort(harness)
+    const payload = 'f'.repeat(300 * KIB)
+    ;(await harness.connect()).publish('firmware', payload, { retain: true, qos: 1 })
+    await harness.settle()
+    for (const _ of upTo(5)) {
+      const stalled = await harness.connect()
+      stalled.transport.stuck = true
+      stalled.send({ type: 'subscribe', packetId: 1, subscriptions: [subscriptionOf('firmware')], properties: {} })
+    }
+    const healthy = await harness.subscriber('firmware')
+    await harness.settle()
+    expect(healthy.payloads()).toEqual([payload])
+  })
+})
