@@ -9,9 +9,9 @@ import { lastTimestamp } from '../../src/base/time/hlc.ts'
 import { partitionOf } from '../../src/model/connector-inbox.ts'
 import type { TenantId } from '../../src/model/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../src/model/message.ts'
+import { NO_SIZE_LIMIT } from '../../src/model/stream-size-limit.ts'
 import { backupFormat } from '../../src/services/backup/all-stages.ts'
 import { type BackupRecord, writeBackup, writeBackupFile } from '../../src/services/backup/format/index.ts'
-import { NO_SIZE_LIMIT } from '../../src/stream/size-limit.ts'
 
 export const MINUTE_MS = 60_000
 export const DAY_MS = 86_400_000

@@ -223,5 +223,5 @@ function totalOf(partitions: readonly Partition[]): number {
 
 /** The cut may split a surrogate pair. */
 function shorten(text: string): string {
-  return text.slice(0, TEXT_LENGTH_MAX).toWellFormed()
+  return Buffer.from(text.slice(0, TEXT_LENGTH_MAX)).toString()
 }

@@ -63,7 +63,7 @@ export class ChangeFinisher<Entry extends CatalogEntry> {
       wanted.set(`apply ${keyOf(record)}`, { delayMs: GRACE_MS, run: async () => void (await changes.apply(record)) })
     for (const record of [...copy.tombstones.values()].filter(isResponsible))
       wanted.set(`delete ${keyOf(record)} (${record.id})`, { delayMs: GRACE_MS, run: () => changes.purge(record) })
-    const outdated = copy.liftsLimits ? [...copy.outdated.values().take(LIFTED_MAX)] : []
+    const outdated = copy.liftsLimits ? [...copy.outdated].slice(0, LIFTED_MAX) : []
     for (const key of outdated.filter((key) => isResponsible(copy.records.get(key)!)))
       wanted.set(`lift the limits of ${key}`, { delayMs: 0, run: () => this.#liftLimits(key) })
     this.#tasks.reconcile(wanted)

@@ -2,8 +2,8 @@ import { Type } from '@sinclair/typebox'
 import { MESSAGE_OUTPUT } from '../../api/message-schemas.ts'
 import { NEXT as NEXT_PAGE } from '../../api/paging.ts'
 import { choice, field, list, object, optional, orNull, SILENT, TEXT, warned } from '../../api/schema.ts'
+import { NO_SIZE_LIMIT } from '../../model/stream-size-limit.ts'
 import { FIELDS_MAX } from '../../stream/fields/names.ts'
-import { NO_SIZE_LIMIT } from '../../stream/size-limit.ts'
 
 export const NAME = field('string', 'Up to 64 letters, digits and _ - .')
 

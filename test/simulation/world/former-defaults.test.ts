@@ -8,8 +8,8 @@ import { GROUP_OPTIONS } from '../../../src/groups/definition.ts'
 import { groupInbox } from '../../../src/inbox/index.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
 import { NO_LIMIT } from '../../../src/model/queue-limits.ts'
+import { NO_SIZE_LIMIT } from '../../../src/model/stream-size-limit.ts'
 import { parseStreamDefinition, STREAM_OPTIONS } from '../../../src/stream/definition.ts'
-import { NO_SIZE_LIMIT } from '../../../src/stream/size-limit.ts'
 import { BrokerWorld } from './world.ts'
 
 const TENANT = 'default' as TenantId

@@ -1,7 +1,7 @@
 /** The dialogs that create and change a stream. */
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { NO_SIZE_LIMIT } from '../../../stream/size-limit.ts'
+import { NO_SIZE_LIMIT } from '../../../model/stream-size-limit.ts'
 import { call, useTenant } from '../../api/index.ts'
 import { formatBytes, plural } from '../../format.ts'
 import { confirmAction, FormDialog, naming, Select, Text, TextField, toast } from '../../ui/index.ts'

@@ -1,6 +1,6 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { NO_SIZE_LIMIT } from '../../../stream/size-limit.ts'
+import { NO_SIZE_LIMIT } from '../../../model/stream-size-limit.ts'
 import { call, can, useLoad, useTenant } from '../../api/index.ts'
 import { formatBytes, formatCount, formatDuration } from '../../format.ts'
 import { href, navigate, setQuery, useQueryParam, useRoute } from '../../router.ts'

@@ -1,6 +1,6 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { NO_SIZE_LIMIT } from '../../../stream/size-limit.ts'
+import { NO_SIZE_LIMIT } from '../../../model/stream-size-limit.ts'
 import { call, can, type Result, usePoll, useTenant } from '../../api/index.ts'
 import { formatBytes, formatCount, formatDuration, plural, UNKNOWN } from '../../format.ts'
 import { filterProblem, topicProblem } from '../../name-problems.ts'

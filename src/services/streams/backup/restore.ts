@@ -3,6 +3,7 @@
 import { createHash } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import { BrokerError, errorMessage, nullIfNotFound } from '../../../base/errors.ts'
+import { FORMER_SIZE_LIMIT, NO_SIZE_LIMIT } from '../../../model/stream-size-limit.ts'
 import type { Barrier, Barriers } from '../../../mqtt/index.ts'
 import {
   checkedStreamDefinition,
@@ -11,7 +12,6 @@ import {
   type StreamDefinition,
   type StreamStore,
 } from '../../../stream/index.ts'
-import { FORMER_SIZE_LIMIT, NO_SIZE_LIMIT } from '../../../stream/size-limit.ts'
 import type { BackupRecord } from '../../backup/format/index.ts'
 import type { RestoreOptions, RestoreReport } from '../../backup/restore/report.ts'
 import type { RestoreStep } from '../../backup/stage.ts'

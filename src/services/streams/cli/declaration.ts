@@ -13,8 +13,8 @@ import {
 import { withListOptions } from '../../../cli/definitions.ts'
 import { topCommand } from '../../../cli/top-commands.ts'
 import { EXACT } from '../../../cli/typed-names.ts'
+import { NO_SIZE_LIMIT } from '../../../model/stream-size-limit.ts'
 import { parseEvery, parseFields } from '../../../stream/index.ts'
-import { NO_SIZE_LIMIT } from '../../../stream/size-limit.ts'
 
 /** The flags of a subcommand. */
 export type Flags<Verb extends keyof ReturnType<typeof declareStreams>> = FlagsOf<typeof declareStreams, Verb>

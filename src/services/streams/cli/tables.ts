@@ -1,7 +1,7 @@
 import type { Result } from '../../../api-client/client.ts'
 import { formatAge, formatBytes, formatTable } from '../../../cli/table.ts'
 import { formatWarnings } from '../../../cli/typed-names.ts'
-import { NO_SIZE_LIMIT } from '../../../stream/size-limit.ts'
+import { NO_SIZE_LIMIT } from '../../../model/stream-size-limit.ts'
 
 export type StreamDetail = Result<'GET /tenants/{tenant}/streams/{name}'>
 export type StreamList = Pick<Result<'GET /streams'>, 'streams'>

@@ -190,7 +190,7 @@ export class ConsumerWorkload {
 
   /** Checks the windows, the order of processing, the repeats and the dead letters. That needs a clock that never stalls. */
   checkJobs(): Finding[] {
-    const { limits, failed } = this.#cluster
+    const { failed } = this.#cluster
     const { publishes } = this.#history
     return this.#queues.flatMap(({ consumers, ...queue }) => {
       const timeoutMs = this.#timeoutMsOf(queue.plan)
@@ -204,7 +204,7 @@ export class ConsumerWorkload {
   }
 
   #verify(): string[] {
-    const { limits, failed } = this.#cluster
+    const { failed } = this.#cluster
     const { publishes, deliveries } = this.#history
     const verdicts = this.#queues.map((queue) => {
       const { plan, consumers, deadLetters } = queue
