@@ -24,6 +24,8 @@ interface Trial {
   ackMs?: (nowMs: number) => number | null
   /** Whether a PINGREQ accompanies the acknowledgements, which then wait for their turn behind the devices' replies. */
   pings?: boolean
+  /** Replaces {@link LATE_MS_MAX} for a back end that its own window holds back. */
+  lateMsMax?: number
 }
 
 const LIMIT = 2_000
@@ -128,13 +130,16 @@ const PROMPT: [string, Trial][] = [
   ['is 20 ms away', { ackMs: () => 20 }],
   ['takes 0.4 ms for a message, on an idle node', { at: 'no replica', ackMs: serial(0.4) }],
   ['is a shared group', { filter: '$share/all/reply/#' }],
-  ['has a Receive Maximum of 2, and 6,000 devices', { devices: 6_000, replies: 1, receiveMaximum: 2, version: 5 }],
+  [
+    'has a Receive Maximum of 2, and 6,000 devices',
+    { devices: 6_000, replies: 1, receiveMaximum: 2, version: 5, lateMsMax: 2_000 },
+  ],
 ]
 
 test.each(fewerInCi(PROMPT))('a prompt back end that %s gets every reply in time', async (_name, trial) => {
   const { command, expectAllReplies } = await start(trial)
   await command()
-  expect(await expectAllReplies()).toBeLessThanOrEqual(LATE_MS_MAX)
+  expect(await expectAllReplies()).toBeLessThanOrEqual(trial.lateMsMax ?? LATE_MS_MAX)
 })
 
 test('so does one that was slow once, and has been idle since', { tags: 'long' }, async () => {
