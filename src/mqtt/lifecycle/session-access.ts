@@ -15,6 +15,11 @@ const OCCUPIED: Refusal = {
   reason:
     "Another user's session with this client id holds messages: delete it, or set the tenant's sessionOwner to client-id",
 }
+const NOT_INHERITABLE: Refusal = {
+  reasonCode: REASON.NOT_AUTHORIZED,
+  reason:
+    "Another user's session with this client id holds messages, and this user may not have all its subscriptions: allow them, or delete the session",
+}
 
 export const STORE_UNAVAILABLE: Refusal = {
   reasonCode: REASON.SERVER_UNAVAILABLE,
@@ -78,20 +83,22 @@ export class SessionAccess {
 
   /** Rejects if the store or the authorizer is unavailable. The session must then be neither resumed nor deleted. */
   async withSession(head: InboxHead | null): Promise<Access | Refusal> {
-    const { key, identity, cleanStart } = this.#login
+    const { key, identity, cleanStart, sessionOwner } = this.#login
     this.isForeign = head !== null && head.user !== identity.user
     if (head === null) return 'own'
     if (this.isReservedBy(head)) return RESERVED
     if (cleanStart || !this.isForeign) return 'own'
     const subscriptions = await this.#services.inbox.subscriptions(key)
-    const succession = (await allowsAll(identity.permissions, subscriptions)) ? 'inherit' : 'replace'
-    if (this.#ignoresUsers() || this.#isOwned(head)) return succession
+    const isAllowed = await allowsAll(identity.permissions, subscriptions)
+    const isSuccessor = this.#ignoresUsers() || this.#isOwned(head)
+    if (isSuccessor && isAllowed) return 'inherit'
     // A group's backlog ends with its last member, and a position in a stream ends with its subscription.
     const holdsMessages =
       head.queuedMessages > 0 ||
       subscriptions.some(({ filter, position }) => isShared(filter) || position !== undefined)
-    if (!holdsMessages) return 'replace'
-    return head.user === '' || this.#isOwner() ? succession : OCCUPIED
+    if (!holdsMessages || sessionOwner === 'client-id') return 'replace'
+    if (!isSuccessor && head.user !== '' && !this.#isOwner()) return OCCUPIED
+    return isAllowed ? 'inherit' : NOT_INHERITABLE
   }
 
   /** Whether the session's user owns the client id, and the connecting one does not. */

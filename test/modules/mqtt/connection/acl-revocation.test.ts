@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import type { FeedEntry } from '../../../../src/inbox/index.ts'
 import type { QoS } from '../../../../src/model/message.ts'
 import type { ExtendedAuthResult, Permissions } from '../../../../src/plugin/index.ts'
@@ -134,6 +134,22 @@ test.each([true, false])(
     expect(harness.dist.match('default' as never, 'a').inboxes).toEqual([])
   },
 )
+
+test('a user that may inherit a session, but not all its subscriptions, is refused while it holds messages', async () => {
+  const { auth, change } = rules({ '': ['a'], bob: ['c'] })
+  const harness = await new Harness({ auth }).start()
+  const anonymous = await harness.connect({ ...KEPT, username: '' })
+  expect(await anonymous.subscribe('a', 1)).toBe(1)
+  anonymous.transport.close()
+  await harness.settle()
+  const head = harness.inbox.head.bind(harness.inbox)
+  vi.spyOn(harness.inbox, 'head').mockImplementation(async (key) => ({ ...(await head(key))!, queuedMessages: 1 }))
+  const comes = async () => (await harness.begin({ ...KEPT, username: 'bob' }).expect('connack')).reasonCode
+  expect(await comes()).toBe(0x87)
+  change('bob', ['a'])
+  expect(await comes()).toBe(0)
+  expect([...harness.inbox.sessions.get('default/p')!.subscriptions.keys()]).toEqual(['a'])
+})
 
 test('an unresponsive external authorizer removes no subscription', async () => {
   const { auth, change } = rules({ alice: ['a'] }, false)
