@@ -1,7 +1,7 @@
 import { isTemporary } from '../base/errors.ts'
 import type { InboxId, TenantId } from '../model/ids.ts'
 import type { Message } from '../model/message.ts'
-import { isOverQuota, MessageBarred, MessageRefused } from '../model/refusals.ts'
+import { isOverQuota, MessageBarred, MessageRefused, RetainedOverQuota } from '../model/refusals.ts'
 import type { DelayedMessage } from './contract.ts'
 
 /** The one publisher that inboxes record for all delayed messages. No client id can begin with U+0001. */
@@ -30,7 +30,7 @@ export interface DelayedOutlet {
     dedup: { publisher: InboxId; number: number; floor: number; repeated: boolean; isTakenOver: boolean },
     user: string,
   ): Promise<unknown>
-  /** Stores a message that cannot be published as a dead letter. Resolves to false if the cluster cannot store any yet. */
+  /** Stores a message that cannot be published or retained as a dead letter. Resolves to false if the cluster cannot store any yet. */
   keep(due: DelayedMessage, message: Message, error: unknown): Promise<boolean>
   /** Reports the final outcome of a message that is no dead letter: null if it was published. */
   report(due: DelayedMessage, dropped: DropReason | null): void
@@ -106,7 +106,9 @@ export class BatchPublisher {
       dropped = error instanceof MessageRefused ? 'rule-refused' : isOverQuota(error) ? 'quota' : 'undeliverable'
       isDeadLetter = error instanceof MessageRefused && error.isDeadLetter
       try {
-        if (dropped === 'undeliverable') isDeadLetter = await this.#outlet.keep(due, message, error)
+        // The retained store is the one receiver that has a quota by default.
+        if (dropped === 'undeliverable' || error instanceof RetainedOverQuota)
+          isDeadLetter = await this.#outlet.keep(due, message, error)
       } catch (failure) {
         return void errors.push(failure)
       }

@@ -11,6 +11,9 @@ export class MessageOverQuota extends BrokerError {
   }
 }
 
+/** A message does not fit its tenant's quotas of retained messages. */
+export class RetainedOverQuota extends MessageOverQuota {}
+
 /** Whether a quota refused a publish. */
 export function isOverQuota(error: unknown): error is BrokerError {
   return error instanceof BrokerError && error.code === 'QUOTA_EXCEEDED'

@@ -1,8 +1,8 @@
 import type { TenantId } from '../model/ids.ts'
-import { MessageOverQuota } from '../model/refusals.ts'
+import { RetainedOverQuota } from '../model/refusals.ts'
 
 /** The tenant has reached its quota of retained messages. */
-export class RetainFull extends MessageOverQuota {
+export class RetainFull extends RetainedOverQuota {
   /** Which of the tenant's retained message quotas was exceeded. */
   readonly of: 'topics' | 'bytes'
 
@@ -13,7 +13,7 @@ export class RetainFull extends MessageOverQuota {
 }
 
 /** Several retained messages do not fit the tenant's quota together. A smaller write may still fit. */
-export class RetainReservationRefused extends MessageOverQuota {
+export class RetainReservationRefused extends RetainedOverQuota {
   constructor(tenant: TenantId, of: 'topics' | 'bytes', limit: number, needed: number) {
     super(
       `Retained message quota exceeded: tenant "${tenant}" may retain ${limit} ${of}, and the message and its outputs need ${needed} more`,

@@ -398,11 +398,11 @@ export class Inbound implements PublishHandler, PublishHome {
 
   /** Refuses a publish whose topic has a storing prefix, but is not valid for it. */
   #refuseWrapped({ prefix, entry: { topic } }: TopicSlot, error: BrokerError): void {
-    const { tenant, clientId, version } = this.client
+    const { tenant, clientId } = this.client
     const { packetId } = view
     const qos = view.qos as QoS
     this.#run?.deliver()
-    // The cluster metadata may yet show that the topic is an ordinary one, so the message must not be acknowledged.
+    // The cluster metadata may yet show that the topic is an ordinary one, so the refusal must be temporary.
     if (qos > 0 && this.services.exclusions.lacksMetadata) {
       return void this.client.disconnect(REASON.SERVER_BUSY, 'This node has not joined its cluster yet: retry')
     }
@@ -410,8 +410,7 @@ export class Inbound implements PublishHandler, PublishHome {
     if (prefix?.kind === 'storing') prefix.refused(tenant, { topic, qos, publisher: clientId }, error)
     if (qos === 0) return
     this.acks.explain(packetId, error)
-    // An MQTT 3.x client gets a normal acknowledgement. If it were disconnected, it would retransmit without end.
-    this.acks.ready(qos, packetId, version === 5 ? error.reasonCode : 0)
+    this.acks.ready(qos, packetId, error.reasonCode)
   }
 
   /**

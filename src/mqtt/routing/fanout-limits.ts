@@ -1,7 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { TopicEntry } from '../../dist/index.ts'
 import type { TenantId } from '../../model/ids.ts'
-import { MessageOverQuota } from '../../model/refusals.ts'
+import { MessageOverQuota, RetainedOverQuota } from '../../model/refusals.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { TenantQuotaUsage } from '../../tenant/index.ts'
 import { copiesOf } from './copies.ts'
@@ -39,7 +39,7 @@ export function queueQuotaError(tenant: TenantId): BrokerError {
  */
 export function retainExcess({ tenant, totals }: TenantQuotaUsage, bytes: number): BrokerError | null {
   if (totals.retainTopics.fits() && totals.retainBytes.fits(bytes)) return null
-  return new MessageOverQuota(`Cannot retain a message: tenant "${tenant}" has reached its retained message quota`)
+  return new RetainedOverQuota(`Cannot retain a message: tenant "${tenant}" has reached its retained message quota`)
 }
 
 function countDistinct({ inboxes, unlisted, connectors }: TopicEntry): number {

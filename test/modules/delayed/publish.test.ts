@@ -77,9 +77,13 @@ test('a malformed delay, or a nested or reserved inner topic, is refused with 0x
   }
 })
 
-test('MQTT 3.x gets an acknowledgement for a malformed delay, and the drop is counted', async () => {
-  const client = await h.connect({ version: 4, username: 'old/u' })
-  for (const qos of [0, 1, 2] as const) await client.publish('$delayed/soon/t', 'x', { qos })
+test('MQTT 3.x gets no acknowledgement for a malformed delay, and the refusal is counted', async () => {
+  for (const qos of [1, 2] as const) {
+    const client = await h.connect({ version: 4, username: 'old/u' })
+    if (qos === 1) await client.publish('$delayed/soon/t', 'x', { qos: 0 })
+    client.sendPublish({ topic: '$delayed/soon/t', qos, packetId: 1 })
+    await client.expectClose()
+  }
   const metrics = await (await fetch(`${h.broker.api}/metrics`)).text()
   expect(metrics).toMatch(/^flockmq_messages_dropped_total\{(?=.*"old")(?=.*"invalid-topic").*\} 3$/m)
 })

@@ -122,7 +122,7 @@ const DROPS_ALLOWED_BY: Record<DropReason, string> = {
   undeliverable: 'a closed feature gate',
   loop: "a connector's rules",
   'no-rule': "a connector's rules",
-  'invalid-topic': 'nothing: the publish is refused, which only MQTT 3.x cannot report',
+  'invalid-topic': 'QoS 0. Any other publish is refused, and not acknowledged',
   'rule-refused': 'a rule',
   'rule-dropped': 'a rule',
 }

@@ -4,6 +4,7 @@ import { beforeAll, describe, expect, test, vi } from 'vitest'
 import type { TenantId } from '../../../src/model/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
+import { deadLetterKey } from '../../../src/services/delayed/dead-letters.ts'
 import { parseStreamDefinition } from '../../../src/stream/definition.ts'
 import { CLOSED, connected, PERSISTENT_SESSION } from './scripted-client.ts'
 import { settledCluster } from './settled-cluster.ts'
@@ -142,6 +143,25 @@ describe('at a quota of retained messages', () => {
     await it.world.run(3_000)
     expect([await received(), (await usage()).topics]).toEqual([['old', String(message.payload)], 0])
   })
+
+  test.each([{ retainTopicsMax: 1 }, { retainBytesMax: 500 }])(
+    'a due delayed message is a dead letter at %j',
+    async (quota) => {
+      const { tenant, client, received } = await tenantWith({ ...quota, delayedPublish: true })
+      const device = await client(1, 'device')
+      const value = 'x'.repeat(600)
+      expect((await resolve(device.publish('t/other', 'old', RETAIN))).code).toBe(0)
+      expect((await resolve(device.publish('$delayed/1/t/state', value, RETAIN))).code).toBe(0)
+      await it.world.run(3_000)
+      expect(await received()).toEqual(['old', value])
+      const { entries } = await resolve(
+        partsOf(0).inbox.deadLetters.list(deadLetterKey(tenant), { after: 0, limit: 9 }),
+      )
+      expect(entries).toMatchObject([
+        { retain: true, message: { topic: 't/state' }, failure: { reason: 'unpublishable' } },
+      ])
+    },
+  )
 
   /** Topic, payload, RETAIN, and whether it is accepted under a quota of two topics. */
   const STEPS = [
