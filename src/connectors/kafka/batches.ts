@@ -12,6 +12,8 @@ import type { ConsumedRecord } from './placeholders.ts'
 
 /** Maximum size of a batch that is read, before and after decompression. */
 export const BATCH_BYTES_MAX = 64 << 20
+/** Neither a message nor a dead letter can hold a larger value, so its dead letter must name its place in Kafka. */
+const VALUE_BYTES_MAX = 16 << 20
 /** Maximum headers of a record, in either direction. A header of 2 bytes takes several hundred on the heap. */
 export const RECORD_HEADERS_MAX = 16_384
 
@@ -141,9 +143,10 @@ function* readRecords(
     const key = fields.bytes()
     const value = fields.bytes()
     const headerCount = fields.varint()
-    if (headerCount > RECORD_HEADERS_MAX) {
+    const problem = recordProblem(value?.length ?? 0, headerCount)
+    if (problem !== null) {
       const place = `offset ${offset} in partition ${partition} of Kafka topic ${topic}`
-      const reason = `The record at ${place} has ${headerCount} headers, and the limit is ${RECORD_HEADERS_MAX}`
+      const reason = `The record at ${place} ${problem}`
       yield {
         nextOffset,
         bytes: bytes.length,
@@ -157,6 +160,11 @@ function* readRecords(
     const record = { topic, partition, key, value, headers }
     yield { nextOffset, bytes: bytes.length + headers.length * HEADER_HEAP_BYTES, record, unreadable: null }
   }
+}
+
+function recordProblem(valueBytes: number, headers: number): string | null {
+  if (valueBytes > VALUE_BYTES_MAX) return `has ${valueBytes} bytes, and the limit is ${VALUE_BYTES_MAX}`
+  return headers > RECORD_HEADERS_MAX ? `has ${headers} headers, and the limit is ${RECORD_HEADERS_MAX}` : null
 }
 
 class Cursor {

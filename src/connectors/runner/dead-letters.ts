@@ -84,9 +84,13 @@ export class DeadLetters {
     }
     const bytes = message.payload.length + message.properties.length
     if (bytes > CONTENT_BYTES_MAX) {
-      this.#queue.reportDropped(message, 'too-large')
-      message.payload = message.properties = NO_BYTES
-      letter.cause = `${cause}. Its ${bytes} bytes are not kept`
+      const keepsPayload = message.payload.length <= CONTENT_BYTES_MAX
+      if (!keepsPayload) {
+        this.#queue.reportDropped(message, 'too-large')
+        message.payload = NO_BYTES
+      }
+      message.properties = NO_BYTES
+      letter.cause = `${cause}. Its ${keepsPayload ? 'properties' : `${bytes} bytes`} are not kept`
       letter.kind = 'unconverted'
     }
     return this.add(message, letter)

@@ -86,6 +86,13 @@ test('a record with too many headers is reported alone', () => {
   ])
 })
 
+test('a record that no dead letter can hold is reported with its offset', () => {
+  expect(read([batchOf(7, ['a'.repeat((16 << 20) + 1), 'b'])]).seen).toEqual([
+    'The record at offset 7 in partition 0 of Kafka topic t has 16777217 bytes, and the limit is 16777216',
+    'b',
+  ])
+})
+
 test('any damage to the records of a batch is passed', () => {
   const random = seededRandom(1)
   for (let run = 0; run < 1500; run++) {

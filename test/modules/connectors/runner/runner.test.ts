@@ -231,6 +231,14 @@ test('an inbound message that cannot be converted or published becomes a dead le
   expect(queues.dropped).toEqual(['too-large'])
 })
 
+test('an inbound dead letter keeps its payload if only its properties make it too large', async () => {
+  const { driver, queues, after } = rig()
+  await after()
+  await driver.context.reject({ ...messageOf('a', Buffer.alloc(16 << 20)), properties: Buffer.of(1, 0) }, 'huge')
+  const kept = queues.deadLetters.map(({ cause, message }) => [cause, message.payload.length])
+  expect([kept, queues.dropped]).toEqual([[['huge. Its properties are not kept', 16 << 20]], []])
+})
+
 test('a dead letter has no secret in its reason, and no false Payload Format Indicator', async () => {
   const { queues, after, answer } = rig({ signingSecret: 's3cret' })
   queues.add(messageOf('t', Buffer.from([0xff]), { properties: encodeForwarded({ payloadFormatIndicator: 1 }) }))
