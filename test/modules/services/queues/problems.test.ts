@@ -8,8 +8,8 @@ import type { NodeProcess } from '../../../support/node-process.ts'
 import { until } from '../../../support/wait.ts'
 import { runCli } from '../../cli/run-cli.ts'
 
-async function startFailingEndpoint(): Promise<string> {
-  const server = createServer((_, response) => response.writeHead(503).end())
+async function startFailingEndpoint(status: number): Promise<string> {
+  const server = createServer((_, response) => response.writeHead(status).end())
   await once(server.listen(0, '127.0.0.1'), 'listening')
   onTestFinished(() => void server.close().closeAllConnections())
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}/`
@@ -20,7 +20,7 @@ test('status, queues and doctor name drops, a connector that is down and the lar
     const [node] = (await fleet.star(1)) as [NodeProcess]
     await fleet.gatesOpen()
     await node.call('PUT', '/tenants/default/settings', { settings: { queueMessagesMax: 150 } })
-    const definition = { type: 'http', url: await startFailingEndpoint(), out: [{ filter: 'orders/#' }] }
+    const definition = { type: 'http', url: await startFailingEndpoint(503), out: [{ filter: 'orders/#' }] }
     await node.call('POST', '/tenants/default/connectors', { name: 'hook', definition })
     const mqtt = ['--url', node.mqttUrl, '-t', 'orders/new', '-q', '1']
     await runCli(['sub', ...mqtt, '--id', 'billing', '--session', '86400', '--timeout', '1'])
@@ -41,5 +41,26 @@ test('status, queues and doctor name drops, a connector that is down and the lar
 
     await node.run('sessions', 'end', 'billing')
     await node.logged(/Session ended with a backlog.*billing.*removed.*150/)
+  })
+})
+
+test('status names the dead letters of a connector, a rule and a delayed message', async () => {
+  await using(async (fleet) => {
+    const [node] = (await fleet.star(1)) as [NodeProcess]
+    await fleet.gatesOpen()
+    await node.call('PUT', '/tenants/default/settings', { settings: { retainBytesMax: 10 } })
+    const definition = { type: 'http', url: await startFailingEndpoint(400), out: [{ filter: 'orders' }] }
+    await node.call('POST', '/tenants/default/connectors', { name: 'hook', definition })
+    const rule = { filter: 'lists', forEach: 'payload.items', publish: { topic: 'items' }, drop: true }
+    await node.call('PUT', '/tenants/default/rules', { rules: [{ name: 'split', ...rule }] })
+    for (const topic of [['orders'], ['lists'], ['$delayed/0/state', '--retain']])
+      await runCli(['pub', '--url', node.mqttUrl, '-q', '1', '-m', 'neither small nor JSON', '-t', ...topic])
+
+    await until(async () => {
+      const { stdout } = await node.run('status')
+      expect(stdout).toMatch(/1 dead letter: see .*connectors dead-letters list hook/)
+      expect(stdout).toMatch(/1 dead letter: see .*rules dead-letters list split/)
+      expect(stdout).toMatch(/1 dead letter: see .*delayed dead-letters list/)
+    })
   })
 })
