@@ -2,7 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Random } from '../../base/time/clock.ts'
 import type { GroupCalls, TransientQueues } from '../contract.ts'
 import type { InboxObserver } from '../observer.ts'
-import { joinPartitions } from '../partitions/join.ts'
+import { joinPartitions, leavePartitions } from '../partitions/join.ts'
 import { partitionStart } from '../partitions/store/partitions.ts'
 import { throughPartitions } from '../partitions/tree.ts'
 import { type InboxRanges, propose } from '../ranges.ts'
@@ -35,6 +35,7 @@ export function groupCalls(
         options,
         limits,
         evicts: true,
+        extension: { remembersEvicted: true },
       }
       if (member.connection !== NO_CONNECTION) command.isConnected = true
       downgrade(command, parts)
@@ -51,7 +52,7 @@ export function groupCalls(
       const inbox = groupInbox(group)
       const key = inboxStart(group.tenant, inbox)
       const command = { type: 'leave', key, member: member.inbox, incarnation: incarnation ?? null } as const
-      const [root, ...others] = await throughPartitions(key, (each) => propose(ranges, { ...command, key: each }))
+      const [root, ...others] = await leavePartitions(ranges, command)
       const { endedIncarnation } = root!.result
       for (const { partition } of endedIncarnation === null ? [] : others) {
         await propose(ranges, { ...command, key: partitionStart(key, partition), member: NO_MEMBER })

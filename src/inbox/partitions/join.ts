@@ -1,9 +1,9 @@
 import type { Random } from '../../base/time/clock.ts'
-import type { JoinCommand } from '../groups/store/types.ts'
-import type { InboxRanges } from '../ranges.ts'
-import type { Response } from '../store/tables.ts'
+import type { JoinCommand, LeftResponse } from '../groups/store/types.ts'
+import { type InboxRanges, propose } from '../ranges.ts'
+import type { Command, Response } from '../store/tables.ts'
 import { readPartitions, wholeQueue } from './reports.ts'
-import { mutatePartitions } from './tree.ts'
+import { mutatePartitions, type PartitionResult, throughPartitions } from './tree.ts'
 
 /** Maximum attempts to replace idle members. One fails if they have connected, or another join has replaced them. */
 const REPLACEMENTS_MAX = 16
@@ -26,4 +26,20 @@ export async function joinPartitions(ranges: InboxRanges, random: Random, comman
     response = await mutatePartitions(ranges, { replaces, ...command })
   }
   return response
+}
+
+/**
+ * Removes a member from all partitions of a group. If it is the last one, an evicted member joins first. The attempts end,
+ * because each such join deletes the record of one evicted member.
+ */
+export async function leavePartitions(
+  ranges: InboxRanges,
+  command: Extract<Command, { type: 'leave' }>,
+): Promise<PartitionResult<LeftResponse>[]> {
+  for (;;) {
+    const results = await throughPartitions(command.key, (key) => propose(ranges, { ...command, key }))
+    const { successor } = results[0]!.result
+    if (successor === undefined) return results
+    await mutatePartitions(ranges, { type: 'join', key: command.key, ...successor })
+  }
 }

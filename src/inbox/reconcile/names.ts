@@ -1,5 +1,6 @@
 import {
   isEntryKey,
+  KIND_EVICTED,
   KIND_FIRING,
   KIND_GROUP,
   KIND_INDEX,
@@ -23,6 +24,7 @@ const KINDS: Record<number, string> = {
   [KIND_FIRING]: 'will',
   [KIND_NUMBERS]: 'QoS 2 state',
   [KIND_GROUP]: 'member list',
+  [KIND_EVICTED]: 'evicted member',
   [KIND_PRESENCE]: 'presence state',
 }
 

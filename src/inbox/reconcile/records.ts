@@ -6,6 +6,7 @@ import { RESTORE_RECORD } from '../backup/store/restore-mark.ts'
 import { CONNECTOR_RECORD } from '../connectors/store/connector-record.ts'
 import type { InboxKey, InboxSubscription } from '../contract.ts'
 import { assignedIn } from '../groups/store/assignments.ts'
+import { decodeEvicted } from '../groups/store/evicted-members.ts'
 import { GROUP_RECORD, TOMBSTONE_RECORD } from '../groups/store/group-record.ts'
 import { PRESENCE_RECORD } from '../presence/store/presence-record.ts'
 import { decodeMarks } from '../queue/store/dedup.ts'
@@ -15,6 +16,7 @@ import { NUMBERS_RECORD } from '../sessions/store/numbers-record.ts'
 import { SESSION_RECORD } from '../sessions/store/session-record.ts'
 import { decodeSubscription } from '../sessions/store/subscription-record.ts'
 import {
+  KIND_EVICTED,
   KIND_FIRING,
   KIND_PARTS,
   KIND_WILL,
@@ -112,6 +114,7 @@ export class Inbox {
   add(key: Buffer, value: Uint8Array): void {
     const rest = key.subarray(this.start.length)
     if (rest[0] === KIND_PARTS) return this.#addPart(key, rest, value)
+    if (rest[0] === KIND_EVICTED) return void decodeEvicted(value)
     if (rest[0] === KIND_FIRING) {
       demand(rest.length === 9, 'The key of a pending will is malformed')
       this.firing.push({ number: readU64(rest, 1), dueMs: decodeWill(value).dueMs })

@@ -40,9 +40,13 @@ export function downgrade(command: Command | (Keyed & Omit<AttachCommand, 'nodeI
       return
     case 'join':
       command.limits = storableLimits(command.limits, gates)
+      if (!gates.isOpen('offline-members')) delete command.extension
       if (gates.isOpen('queue-upkeep')) return
       delete command.evicts
       delete command.isConnected
+      return
+    case 'member-decline':
+      if (!gates.isOpen('offline-members')) delete command.extension
       return
     case 'member-fail':
       if (!gates.isOpen('aside-jobs')) delete command.extension?.stepsAside

@@ -26,6 +26,7 @@ import { damaged } from './wire.ts'
  *                            | 0x08                            -> restore mark how much was restored from a backup
  *                            | 0x0a                            -> presence     the client's latest state
  *                            | 0x0b                            -> tombstone    of a declared group that was deleted
+ *                            | 0x0c member                     -> a session that a full group has evicted
  *                            | 0x10 incarnation u64 BE | 0x01 sequence u64 BE             -> queue entry
  *                                                      | 0x02 filter                      -> subscription
  *                                                      | 0x03 publisher                   -> deduplication marks
@@ -57,6 +58,7 @@ export const KIND_CONNECTOR = 0x07
 export const KIND_RESTORE = 0x08
 export const KIND_PRESENCE = 0x0a
 export const KIND_UNDECLARED = 0x0b
+export const KIND_EVICTED = 0x0c
 export const KIND_PARTS = 0x10
 const KIND_END = 0x11
 

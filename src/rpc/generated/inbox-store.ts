@@ -33,6 +33,10 @@ export interface CommandExtension {
   overtakenAfter: number | null
   /** In `insert`: the size at which the queue stops, because disk space is short (feature gate `space-ceiling`). */
   ceilingBytes: number | null
+  /** In `member-decline`: the entry waits for an offline member, however many do (feature gate `offline-members`). */
+  keepsDeclined: boolean
+  /** In `join`: the group remembers the members that it evicts (feature gate `offline-members`). */
+  remembersEvicted: boolean
 }
 
 /** The command `lift-expiry` (feature gate `unlimited-queues`). */

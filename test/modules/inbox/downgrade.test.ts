@@ -36,6 +36,8 @@ test.each<[Gate, object, object]>([
     { extension: { checksPause: true } },
   ],
   ['publisher-queues', { type: 'detach', extension: { ageMs: 1, overtakenAfter: 0 } }, { extension: undefined }],
+  ['offline-members', { ...join, extension: { remembersEvicted: true } }, { extension: undefined }],
+  ['offline-members', { type: 'member-decline', extension: { keepsDeclined: true } }, { extension: undefined }],
   ['recent-publishers', insert, { dedup: {} }],
   ['queue-admin', insert, { countsDrops: undefined }],
   ['queue-limits', insert, { allowance: undefined }],

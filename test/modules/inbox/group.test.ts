@@ -764,6 +764,22 @@ describe.each([GROUP, ORDERED])('a message that a member may not receive (ordere
     expect(dropped).toEqual([])
   })
 
+  test('waits for an offline member, also behind 10,000 others', async () => {
+    const team = new Team(group, { messagesMax: 20_000, bytesMax: 2 ** 30 })
+    const allowed = await team.join('b')
+    allowed.client.feed.close()
+    const dropped: string[] = []
+    await team.join('a', { ...denied, credit: 1_000, denied: (topic) => dropped.push(topic) })
+    for (let batch = 0; batch < 21; batch++)
+      await Promise.all(Array.from({ length: 500 }, () => team.world.insert('m', [{ ...team.target!, qos: 1 }])))
+    await team.world.advance(5_000)
+    expect(dropped).toHaveLength(0)
+    const returned = team.world.openGroup(group, allowed.owner, { credit: 1_000 })
+    returned.auto = true
+    for (let i = 0; i < 100 && returned.got.length < 10_500; i++) await team.world.advance(1_000)
+    expect(returned.got).toHaveLength(10_500)
+  })
+
   test('is dropped and reported once if no member may', async () => {
     const team = new Team(group)
     const dropped: string[] = []

@@ -424,7 +424,25 @@ describe('a full divided group', () => {
     expect((await group.report())!.messages).toBe(0)
   })
 
-  test('replaces all its idle members by concurrent new ones, and a replaced session restarts the ended group', async () => {
+  test('keeps a replaced session in every partition when all members leave together', async () => {
+    const group = new Group('$share/g/j/#', { groupMembersMax: 4 })
+    ;(await group.join('old')).leave('disconnect')
+    await it.world.resolve(group.divide(0, 0))
+    const clients: ScriptedClient[] = []
+    for (const i of upTo(4)) clients.push(await group.join(`new${i}`))
+    expect((await membersOf(group)).flat()).not.toContain('old')
+    await it.world.resolve(Promise.all(clients.map((client) => client.unsubscribe(group.name))))
+    await it.world.run(500)
+    expect(await membersOf(group)).toEqual([['old'], ['old']])
+  })
+
+  test('replaces all its idle members by concurrent new ones, and one replaced before an upgrade restarts the ended group', async () => {
+    const gates = it.up.map(({ node }) =>
+      vi.spyOn(node!.ranges, 'isOpen').mockImplementation((gate) => gate !== 'offline-members'),
+    )
+    onTestFinished(() => {
+      for (const spy of gates) spy.mockRestore()
+    })
     const group = new Group('$share/g/j/#', { groupMembersMax: 8 })
     for (const i of upTo(8)) (await group.join(`old${i}`)).leave('disconnect')
     await it.world.resolve(group.divide(0, 0))

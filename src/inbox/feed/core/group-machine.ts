@@ -488,7 +488,14 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
     const reason = message === null ? null : this.declineReason(message, qos)
     if (reason === null) return false
     const isTooLarge = reason === 'too-large'
-    const command = { type: 'member-decline', ...this.#member, sequence, ...(isTooLarge && { isTooLarge }) } as const
+    const extension = { keepsDeclined: true }
+    const command = {
+      type: 'member-decline',
+      ...this.#member,
+      sequence,
+      extension,
+      ...(isTooLarge && { isTooLarge }),
+    } as const
     if (this.outbox.tryPropose(command, entry) === null) return false
     this.#assigned.delete(sequence)
     this.#consumer.storage.consumed(1, nowMs)

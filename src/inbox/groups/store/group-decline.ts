@@ -17,7 +17,10 @@ import { avoidMember, ownerOf } from './key-owners.ts'
 import { byRendezvous, hashKey } from './rendezvous.ts'
 import type { MemberDeclineCommand } from './types.ts'
 
-/** Maximum declined entries that wait for offline members. One command moves them all when a member connects. */
+/**
+ * Maximum declined entries that wait for offline members, for a command without `keepsDeclined`. With it, `BACKLOGS_MAX`
+ * bounds them instead, by making later entries wait in the queue.
+ */
 const WAITING_FOR_OFFLINE_MAX = 10_000
 
 /** Returns `dropped` if no member is left for the entry. Before the feature gate `job-rules`, a declared group makes it a dead letter. */
@@ -25,7 +28,7 @@ export function decline(
   txn: InboxTxn,
   opened: GroupContext,
   member: GroupMember,
-  { sequence, isTooLarge }: MemberDeclineCommand,
+  { sequence, isTooLarge, extension }: MemberDeclineCommand,
 ): Status | 'dropped' {
   const { inbox, queue, group } = opened
   const assignments = assignmentsOf(opened, member)
@@ -49,7 +52,9 @@ export function decline(
       return 'done'
     }
   }
-  const next = untried.find((other) => other !== member) ?? (queue.hasJobRules ? undefined : offlineMember(ranked))
+  const waitingMax = extension?.keepsDeclined ? Number.POSITIVE_INFINITY : WAITING_FOR_OFFLINE_MAX
+  const next =
+    untried.find((other) => other !== member) ?? (queue.hasJobRules ? undefined : offlineMember(ranked, waitingMax))
   if (next !== undefined) addToBacklog(txn, opened, next, sequence, round)
   else if (queue.hasJobRules) addUnclaimed(txn, opened, sequence, round)
   else if (group.declared !== undefined) {
@@ -61,7 +66,7 @@ export function decline(
   return 'done'
 }
 
-function offlineMember(members: readonly GroupMember[]): GroupMember | undefined {
+function offlineMember(members: readonly GroupMember[], waitingMax: number): GroupMember | undefined {
   const offline = members.filter((member) => !isOnline(member))
-  return offline.reduce((sum, { waiting }) => sum + waiting, 0) < WAITING_FOR_OFFLINE_MAX ? offline[0] : undefined
+  return offline.reduce((sum, { waiting }) => sum + waiting, 0) < waitingMax ? offline[0] : undefined
 }

@@ -22,7 +22,7 @@
 import type { FeedEntry, InboxLimits } from '../../contract.ts'
 import { awaitsSuccess, beginProbe } from '../../dead-letters/store/aside-jobs.ts'
 import { admit } from '../../fencing/store/fencing.ts'
-import { applyGroupLimits, childrenField, newDivision } from '../../partitions/store/group-division.ts'
+import { applyGroupLimits, childrenField, newDivision, wholeLimitsOf } from '../../partitions/store/group-division.ts'
 import { childrenOf } from '../../partitions/store/partitions.ts'
 import { decodeEntry, isReleased } from '../../queue/store/queue-entry-codec.ts'
 import { loadOf, newQueueState, storedBytes, storedMessages, toQueueLimits } from '../../queue/store/queue-record.ts'
@@ -31,6 +31,7 @@ import { isTransientMember, partsBounds } from '../../store/schema.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
 import { type DueCommand, nextIncarnation, PROBE_TIMER } from '../../timers/store/timers.ts'
 import type { Assigned } from './assignments.ts'
+import { firstEvicted, forgetEvicted, rememberEvicted } from './evicted-members.ts'
 import { assignAll, returnEntries, setOrder, takeOffline } from './group-assign.ts'
 import { decline } from './group-decline.ts'
 import { recordDemand, unassignedCount } from './group-demand.ts'
@@ -96,6 +97,7 @@ export function join(
   const { queue, group } = opened
   if (group.declared === undefined) applyGroupLimits(opened, command.limits)
   const { member: name, incarnation, options } = command
+  if (isRoot) forgetEvicted(txn, command.key, name, incarnation)
   const member = group.members.find((each) => each.inbox === name)
   if (member === undefined && name !== NO_MEMBER) {
     group.members.push({ ...offlineMember(name, incarnation, options), credit: command.isConnected ? OPENING : 0 })
@@ -122,7 +124,7 @@ export function offlineMember(inbox: string, incarnation: number, options: Group
  * necessary. Such a member keeps its subscription, and joins again when its client connects. The partitions of a divided
  * group must keep the same members, so they remove those that the command names.
  */
-function makeRoom(txn: InboxTxn, { key, member, limits, evicts, replaces }: JoinCommand): boolean {
+function makeRoom(txn: InboxTxn, { key, member, limits, evicts, replaces, extension }: JoinCommand): boolean {
   const inbox = txn.inbox(key)
   const group = inbox.group.get()
   if (group === null || limits.filtersMax === 0 || group.members.some((each) => each.inbox === member)) return true
@@ -137,6 +139,7 @@ function makeRoom(txn: InboxTxn, { key, member, limits, evicts, replaces }: Join
   if (isRoot && evicted.size < excess) return false
   group.members = group.members.filter((each) => !evicted.has(each))
   if (isRoot) txn.count.members -= evicted.size
+  if (isRoot && extension?.remembersEvicted) for (const each of evicted) rememberEvicted(txn, key, each)
   return true
 }
 
@@ -146,6 +149,8 @@ function isIdle({ connection, node, credit, assigned, waiting }: GroupMember): b
 }
 
 export function leave(txn: InboxTxn, command: Keyed & { member: string; incarnation: number | null }): LeftResponse {
+  const isRoot = txn.inbox(command.key).partition === 0
+  if (isRoot) forgetEvicted(txn, command.key, command.member, command.incarnation)
   const opened = openGroup(txn, command.key)
   if (opened === null) return { type: 'left', endedIncarnation: null }
   const children = childrenField(opened.inbox.partition, opened.group.division)
@@ -157,7 +162,13 @@ export function leave(txn: InboxTxn, command: Keyed & { member: string; incarnat
   if (member === undefined || (command.incarnation !== null && member.incarnation > command.incarnation)) {
     return { type: 'left', endedIncarnation: null, ...children }
   }
-  if (opened.inbox.partition === 0) txn.count.members--
+  const isLast = isRoot && opened.group.members.every((each) => each === member || isTransientMember(each))
+  const evicted = isLast ? firstEvicted(txn, command.key) : null
+  if (evicted !== null) {
+    const successor = { ...evicted, limits: wholeLimitsOf(opened.queue, opened.group) }
+    return { type: 'left', endedIncarnation: null, successor }
+  }
+  if (isRoot) txn.count.members--
   return { type: 'left', endedIncarnation: removeMember(txn, opened, member), ...children }
 }
 

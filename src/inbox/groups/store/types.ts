@@ -4,6 +4,7 @@ import type { OrderBy } from '../../../model/group-order.ts'
 import type { FeedEntry, InboxLimits } from '../../contract.ts'
 import type { QueueLoad } from '../../queue/store/queue-record.ts'
 import type { HasChildren, Keyed } from '../../store/command.ts'
+import type { EvictedMember } from './evicted-members.ts'
 import type { Declaration, MemberProgress } from './group-record.ts'
 
 /**
@@ -17,9 +18,8 @@ export interface Member extends Keyed {
 
 export const MEMBER = { member: TEXT, connection: TEXT }
 
-export interface JoinCommand {
+export interface JoinCommand extends Keyed {
   type: 'join'
-  key: Uint8Array
   member: string
   incarnation: number
   options: SubscriptionOptions
@@ -115,7 +115,12 @@ export interface UndeclareCommand {
 
 export type MemberDeclineCommand = Member & { type: 'member-decline'; sequence: number; isTooLarge?: true }
 
-export type LeftResponse = HasChildren & { type: 'left'; endedIncarnation: number | null }
+export type LeftResponse = HasChildren & {
+  type: 'left'
+  endedIncarnation: number | null
+  /** The member has not left: this evicted one must join all partitions first (feature gate `offline-members`). */
+  successor?: EvictedMember & { limits: InboxLimits }
+}
 
 /** The response to a `member-trim` with a demand. Earlier releases treat it as `done`. */
 export type MemberTrimmedResponse = { type: 'member-trimmed'; load: QueueLoad; hasPause?: true }

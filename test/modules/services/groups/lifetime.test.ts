@@ -1,5 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import { groupInbox, groupRoute, partitionInbox } from '../../../../src/inbox/index.ts'
+import { checkDisk } from '../../../simulation/world/disks.ts'
 import { divide } from '../../../simulation/world/partitions.ts'
 import { connected } from '../../../simulation/world/scripted-client.ts'
 import { LIMITS } from '../../inbox/harness.ts'
@@ -216,6 +217,28 @@ test('idle offline members make room in a full group, and connected ones do not'
   const cluster = await replacePods(3)
   const { client } = await cluster.trial.connect('surplus', { filter: 'other', version: 5 })
   expect((await cluster.run(client.subscribe(JOBS))).code).toBe(0x97)
+})
+
+test.each([false, true])('evicted sessions keep a backlog until the last one ends (divided: %s)', async (isDivided) => {
+  const cluster = await GroupCluster.start({ groupMembersMax: 1 })
+  const { trial } = cluster
+  const end = async (id: string) => {
+    await (await trial.connect(id, { filter: 'other', clean: true })).stop()
+    await trial.wait(500)
+  }
+  for (const id of ['a', 'b', 'c', 'd']) await (await trial.connect(id, { filter: JOBS })).stop()
+  if (isDivided) await cluster.run(divide(trial.leader.node!, TENANT, JOBS, 0, 0))
+  await trial.publish(30)
+  await trial.wait(3_000)
+  expect(trial.it.up.flatMap((machine) => checkDisk(machine) ?? [])).toEqual([])
+  for (const id of ['b', 'd', 'a']) await end(id)
+  await trial.publish(30)
+  const last = await trial.connect('c', { filter: JOBS })
+  await trial.msUntil(60)
+  expect(trial.done.size).toBe(60)
+  await last.stop()
+  await end('c')
+  expect([await cluster.queued(), cluster.isRouted]).toEqual([null, false])
 })
 
 test('new workers join after 1,000 pods have come and gone', { tags: 'long' }, async () => {
