@@ -42,7 +42,7 @@ const SHARED_WITH_CONSOLE = [
   'src/model/field-path.ts',
   'src/stream/fields/held-value.ts',
   'src/stream/fields/mean.ts',
-  '../src/model/stream-size-limit.ts',
+  'src/model/stream-size-limit.ts',
   ...['exact-json', 'fields', 'json', 'numbers', 'tokens'].map((name) => `src/model/payload/${name}.ts`),
   'src/services/users/secrets-csv.ts',
   'src/model/connector-health.ts',
