@@ -204,7 +204,7 @@ export class ConsumerWorkload {
   }
 
   #verify(): string[] {
-    const { failed } = this.#cluster
+    const { limits, failed } = this.#cluster
     const { publishes, deliveries } = this.#history
     const verdicts = this.#queues.map((queue) => {
       const { plan, consumers, deadLetters } = queue
