@@ -121,6 +121,11 @@ export interface Connector {
   originCluster: string | null
   /** The outbound rules that updates have removed, which queued messages may still need: a JSON list, newest first. */
   formerRules: string | null
+  /**
+   * Set if a backlog limit of 1,000,000 messages or 1 GiB was chosen. Otherwise it is the default of releases up to 0.8.0,
+   * and a restore removes it (feature gate `lifted-limits`).
+   */
+  areLimitsChosen: boolean | null
 }
 
 /** A persistent session. Its Subscription records follow it, and then its Queued records. */

@@ -93,7 +93,8 @@ function exportConnector({ parts, scope, add }: ExportStep, setting: Setting): v
   const redacted = definition !== complete
   const rules = record.formerRules?.map((each) => (scope.withSecrets ? each : redactRules(each, record.definition)))
   const formerRules = rules === undefined ? null : toStoredJson(rules)
-  add({ type: 'connector', tenant, name, paused, definition, redacted, originCluster, formerRules })
+  const areLimitsChosen = record.areLimitsChosen ?? null
+  add({ type: 'connector', tenant, name, paused, definition, redacted, originCluster, formerRules, areLimitsChosen })
 }
 
 /** A connector with its secrets, as far as a restore needs it. */
@@ -108,7 +109,8 @@ async function restoreConnector({ parts, options, report }: RestoreStep, record:
   const { connectors } = parts
   const { tenant, name } = record
   const key = recordKey(tenant, name)
-  const definition = definitionOf(record)
+  const liftsLimits = !record.areLimitsChosen && parts.meta.state.isOpen('lifted-limits')
+  const definition = liftsLimits ? withoutFormerLimits(definitionOf(record)) : definitionOf(record)
   // The flag alone is not trusted: an update replaces a mask with the stored secret, and would send that secret to the
   // address in the backup.
   const isMasked = record.redacted || JSON.stringify(definition).includes(MASK)
@@ -130,7 +132,7 @@ async function restoreConnector({ parts, options, report }: RestoreStep, record:
     }
     return report.add(record, 'restored')
   }
-  // A backup of an earlier release has the default limits of its time.
+  // Only one of the two may have lost the former default limits yet.
   const isSame = isDeepStrictEqual(withoutFormerLimits(stored.definition), withoutFormerLimits(definition))
   const hasSameQueues =
     stored.definition.type === definition.type && stored.definition.partitions === definition.partitions

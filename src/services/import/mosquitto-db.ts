@@ -150,6 +150,7 @@ class Converter {
           redacted: false,
           originCluster: null,
           formerRules: null,
+          areLimitsChosen: null,
         }
         yield { type: 'connectorQueue', tenant, name, partition: 0, partitions: 1 }
       }

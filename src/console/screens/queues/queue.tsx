@@ -17,6 +17,7 @@ import {
   Text,
   toast,
 } from '../../ui/index.ts'
+import { DeadLetters } from '../dead-letters/dead-letters.tsx'
 import { useDeclaring } from '../groups/declaring.tsx'
 import { ClientLink } from '../topics/receivers.tsx'
 import { Fill, formatExpiry, formatOldest, type Queue, type QueueKey } from './common.tsx'
@@ -36,7 +37,7 @@ export function QueuePage({ of }: { of: QueueKey }): VNode {
   const details = usePoll('GET /tenants/{tenant}/queues/{queue}', of)
   const { data } = details
   const declaring = useDeclaring()
-  const purge = data?.stored && can('POST /tenants/{tenant}/queues/{queue}/purge') && (
+  const purge = data?.stored && data.kind !== 'dead-letters' && can('POST /tenants/{tenant}/queues/{queue}/purge') && (
     <Button disabled={data.messages === 0} onClick={() => confirmPurge(of, data)}>
       Purge
     </Button>
@@ -53,36 +54,47 @@ export function QueuePage({ of }: { of: QueueKey }): VNode {
       }
     >
       <Loaded resource={details}>
-        {(queue) => (
-          <>
-            <ProblemNotices queue={queue} />
-            {queue.deadLetters > 0 && (
-              <Notice tone="warn">
-                This {queue.kind === 'group' ? 'group' : 'queue'} has{' '}
-                <a href={deadLettersHref(queue)}>{plural(queue.deadLetters, 'dead letter')}</a>.
-              </Notice>
-            )}
-            {queue.stored ? (
-              <Statistics queue={queue} />
-            ) : (
-              <Notice>
-                No member has a persistent session, so messages wait only in the memory of the members’ nodes.
-              </Notice>
-            )}
-            <Consumers members={queue.members} />
-            {queue.stored && <QueuedMessages of={of} total={queue.messages} />}
-          </>
-        )}
+        {(queue) =>
+          queue.kind === 'dead-letters' ? (
+            <OwnDeadLetters tenant={of.params.tenant} queue={queue.name} />
+          ) : (
+            <>
+              <ProblemNotices queue={queue} />
+              {queue.deadLetters > 0 && (
+                <Notice tone="warn">
+                  This group has{' '}
+                  <a href={href(['groups', queue.name.split('/')[1]!])}>{plural(queue.deadLetters, 'dead letter')}</a>.
+                </Notice>
+              )}
+              {queue.stored ? (
+                <Statistics queue={queue} />
+              ) : (
+                <Notice>
+                  No member has a persistent session, so messages wait only in the memory of the members’ nodes.
+                </Notice>
+              )}
+              <Consumers members={queue.members} />
+              {queue.stored && <QueuedMessages of={of} total={queue.messages} />}
+            </>
+          )
+        }
       </Loaded>
       {declaring.dialog}
     </Page>
   )
 }
 
-/** Returns the page that lists a queue's dead letters: that of its group, connector or rule, or of the delayed messages. */
-function deadLettersHref({ kind, name }: { kind: string; name: string }): string {
-  const [owner, ownName] = name.slice(1).split('/') as [string, string?]
-  return href(ownName === undefined ? [owner] : [kind === 'group' ? 'groups' : `${owner}s`, ownName])
+const DEAD_LETTER_PATHS = {
+  $connector: '/tenants/{tenant}/connectors/{name}/dead-letters',
+  $rule: '/tenants/{tenant}/rules/{name}/dead-letters',
+  $delayed: '/tenants/{tenant}/delayed-dead-letters',
+} as const
+
+/** Lists a dead-letter queue here, because its connector or rule may no longer have a page. */
+function OwnDeadLetters({ tenant, queue }: { tenant: string; queue: string }): VNode {
+  const [owner, name = ''] = queue.split('/') as [keyof typeof DEAD_LETTER_PATHS, string?]
+  const description = 'Messages that could not be delivered. They stay until you retry or delete them.'
+  return <DeadLetters path={DEAD_LETTER_PATHS[owner]} tenant={tenant} name={name} description={description} />
 }
 
 export function Consumers({ members }: { members: readonly Member[] }): VNode {

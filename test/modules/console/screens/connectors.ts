@@ -79,7 +79,9 @@ export function connectorsTests(harness: Harness): void {
     const page = await harness.open('/queues?tenant=connector-test')
     const click = (name: string) => page.getByRole('button', { name, exact: true }).click()
     await page.getByRole('link', { name: '$connector/picky' }).first().click()
-    await page.getByRole('link', { name: '2 dead letters' }).click()
+    await page.getByText('2 dead letters in total').waitFor()
+    await page.getByRole('navigation').getByRole('link', { name: 'Connectors' }).click()
+    await page.getByRole('link', { name: 'picky', exact: true }).click()
     await page.getByRole('table', { name: 'Dead letters' }).getByText('status 400').nth(1).waitFor()
     await harness.checkAccessibility(page)
     status = 200

@@ -127,6 +127,7 @@ export const RECORDS: readonly BackupRecord[] = [
     type: 'connector',
     originCluster: null,
     formerRules: null,
+    areLimitsChosen: null,
     tenant,
     name: 'hook',
     paused: true,
