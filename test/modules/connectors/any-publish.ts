@@ -144,3 +144,15 @@ async function viaApi({ api, token }: { api: string; token?: string }, publish: 
   if (response.status >= 500) throw new Error(`Publish ${publish.index} failed with status ${response.status}: ${body}`)
   return response.ok
 }
+
+/** Returns the index of each stored dead letter of a connector. `get` requests a path of the API. */
+export async function storedDeadLetters(get: (path: string) => Promise<Response>, name: string): Promise<number[]> {
+  const indexes: number[] = []
+  for (let after: string | null = '0'; after !== null;) {
+    const response = await get(`/api/v1/tenants/default/connectors/${name}/dead-letters?limit=1000&after=${after}`)
+    const page = (await response.json()) as { deadLetters: { message: { topic: string } }[]; next: string | null }
+    indexes.push(...page.deadLetters.map(({ message }) => indexOfTopic(message.topic)))
+    after = page.next
+  }
+  return indexes
+}

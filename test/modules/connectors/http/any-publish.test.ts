@@ -1,9 +1,8 @@
-import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { startBroker } from '../../../support/broker.ts'
 import { repeatIfAllowed } from '../../../support/repeat.ts'
 import { until } from '../../../support/wait.ts'
-import { ANY_FILTER, anyPublishes, indexOfTopic, publishAll } from '../any-publish.ts'
+import { ANY_FILTER, anyPublishes, indexOfTopic, publishAll, storedDeadLetters } from '../any-publish.ts'
 import { startEndpoint } from './endpoint.ts'
 
 const TOKEN = 'owner-9b1deb4d3b7d'
@@ -20,21 +19,17 @@ test.each([
       headers: { authorization: `Bearer ${TOKEN}`, 'content-type': 'application/json' },
       ...(body && { method: 'POST', body: JSON.stringify(body) }),
     })
-  const definition = { type: 'http', url: endpoint.url + path, headers, out: [{ filter: ANY_FILTER }] }
+  // The last messages may be bad, and no later one would end their pause.
+  const definition = { type: 'http', deadLetterPause: false, url: endpoint.url + path, headers, out: [{ filter: ANY_FILTER }] }
   const create = () => call('/api/v1/tenants/default/connectors', { name: 'hook', definition })
   expect((await repeatIfAllowed(create)).status).toBe(200)
-  const deadLetters: number[] = []
-  const client = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, { protocolVersion: 5 })
-  onTestFinished(() => client.endAsync(true))
-  client.on('message', (_topic, _payload, { properties }) =>
-    deadLetters.push(indexOfTopic(String(properties?.userProperties?.['dead-letter-topic']))),
-  )
-  await client.subscribeAsync('$dead-letter/hook', { qos: 1 })
+  let deadLetters: number[] = []
 
   const accepted = await publishAll({ ...broker, token: TOKEN }, anyPublishes(seed, 200))
   expect(accepted.length).toBeGreaterThan(160)
   await until(async () => {
     const lines = (await (await call('/metrics')).text()).matchAll(/^flockmq_messages_dropped_total\{.*\} (\d+)$/gm)
+    deadLetters = await storedDeadLetters(call, 'hook')
     const dropped = [...lines].reduce((sum, [, count]) => sum + Number(count), 0)
     expect(endpoint.accepted.length + deadLetters.length + dropped).toBe(accepted.length)
   })

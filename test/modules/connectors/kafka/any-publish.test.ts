@@ -1,10 +1,9 @@
-import { connectAsync } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import { startBroker } from '../../../support/broker.ts'
 import { FakeKafka, type FakeRecord } from '../../../support/kafka/fake.ts'
 import { repeatIfAllowed } from '../../../support/repeat.ts'
 import { until } from '../../../support/wait.ts'
-import { ANY_FILTER, anyPublishes, indexOfTopic, publishAll } from '../any-publish.ts'
+import { ANY_FILTER, anyPublishes, indexOfTopic, publishAll, storedDeadLetters } from '../any-publish.ts'
 
 const TOKEN = 'owner-9b1deb4d3b7d'
 const MESSAGE_BYTES_MAX = 400_000
@@ -31,21 +30,17 @@ test.each([
       ...(body && { method: 'POST', body: JSON.stringify(body) }),
     })
   const out = [{ filter: ANY_FILTER, headers: ['index: {topic[1]}', 'topic: {topic}', 'client: {clientId}'], ...rule }]
-  const definition = { type: 'kafka', brokers: [kafka.address], createTopics: false, compression, out }
+  // The last messages may be bad, and no later one would end their pause.
+  const definition = { type: 'kafka', deadLetterPause: false, brokers: [kafka.address], createTopics: false, compression, out }
   const create = () => call('/api/v1/tenants/default/connectors', { name: 'lake', definition })
   expect((await repeatIfAllowed(create)).status).toBe(200)
-  const deadLetters: number[] = []
-  const client = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, { protocolVersion: 5 })
-  onTestFinished(() => client.endAsync(true))
-  client.on('message', (_topic, _payload, { properties }) =>
-    deadLetters.push(indexOfTopic(String(properties?.userProperties?.['dead-letter-topic']))),
-  )
-  await client.subscribeAsync('$dead-letter/lake', { qos: 1 })
+  let deadLetters: number[] = []
 
   const accepted = await publishAll({ ...broker, token: TOKEN }, publishes)
   expect(accepted.length).toBeGreaterThan(150)
   await until(async () => {
     const lines = (await (await call('/metrics')).text()).matchAll(/^flockmq_messages_dropped_total\{.*\} (\d+)$/gm)
+    deadLetters = await storedDeadLetters(call, 'lake')
     const dropped = [...lines].reduce((sum, [, count]) => sum + Number(count), 0)
     expect(kafka.stored.length + deadLetters.length + dropped).toBe(accepted.length)
   })

@@ -7,7 +7,7 @@ import { seededRandom } from '../../../../src/base/time/clock.ts'
 import type { Broker } from '../../../../src/index.ts'
 import { hasMosquittoBroker } from '../../../clients/libraries/programs.ts'
 import { until } from '../../../support/wait.ts'
-import { ANY_FILTER, anyPublishes, indexOfTopic, publishAll } from '../any-publish.ts'
+import { ANY_FILTER, anyPublishes, indexOfTopic, publishAll, storedDeadLetters } from '../any-publish.ts'
 import { brokerWith, collect, mosquittoWith } from './support.ts'
 
 /** Records the topics and payloads that arrive at a broker. */
@@ -70,7 +70,7 @@ describe.skipIf(!hasMosquittoBroker).each([5, '3.1.1'] as const)('to Mosquitto w
     const url = await mosquittoWith(['max_packet_size 400000', 'max_queued_messages 0'])
     const remote = await observe(url)
     const broker = await brokerWith({ up: { url, protocol, out: [{ filter: ANY_FILTER }] } }, { api: { port: 0 } })
-    const letters = await collect(broker, '$dead-letter/up')
+    let letters: number[] = []
     const api = broker.addresses.api!
     const publishes = anyPublishes(protocol === 5 ? 1 : 2, 150)
     const accepted = await publishAll({ port: Number(new URL(broker.url).port), api }, publishes)
@@ -80,6 +80,7 @@ describe.skipIf(!hasMosquittoBroker).each([5, '3.1.1'] as const)('to Mosquitto w
     await until(async () => {
       const metrics = await (await fetch(`${api}/metrics`)).text()
       const drops = [...metrics.matchAll(/^flockmq_messages_dropped_total\{.*\} (\d+)$/gm)]
+      letters = await storedDeadLetters((path) => fetch(api + path), 'up')
       const dropped = drops.reduce((sum, [, count]) => sum + Number(count), 0)
       expect(delivered().size + letters.length + dropped).toBe(accepted.length + 1)
     })
