@@ -20,7 +20,13 @@ test.each([
       ...(body && { method: 'POST', body: JSON.stringify(body) }),
     })
   // The last messages may be bad, and no later one would end their pause.
-  const definition = { type: 'http', deadLetterPause: false, url: endpoint.url + path, headers, out: [{ filter: ANY_FILTER }] }
+  const definition = {
+    type: 'http',
+    deadLetterPause: false,
+    url: endpoint.url + path,
+    headers,
+    out: [{ filter: ANY_FILTER }],
+  }
   const create = () => call('/api/v1/tenants/default/connectors', { name: 'hook', definition })
   expect((await repeatIfAllowed(create)).status).toBe(200)
   let deadLetters: number[] = []

@@ -31,7 +31,14 @@ test.each([
     })
   const out = [{ filter: ANY_FILTER, headers: ['index: {topic[1]}', 'topic: {topic}', 'client: {clientId}'], ...rule }]
   // The last messages may be bad, and no later one would end their pause.
-  const definition = { type: 'kafka', deadLetterPause: false, brokers: [kafka.address], createTopics: false, compression, out }
+  const definition = {
+    type: 'kafka',
+    deadLetterPause: false,
+    brokers: [kafka.address],
+    createTopics: false,
+    compression,
+    out,
+  }
   const create = () => call('/api/v1/tenants/default/connectors', { name: 'lake', definition })
   expect((await repeatIfAllowed(create)).status).toBe(200)
   let deadLetters: number[] = []
