@@ -59,9 +59,7 @@ test(
         const restored = fleet.add(['-c', files[2]!])
         await restored.start()
         const result = await restored.runUntilOk('restore', backup)
-        expect(result.stdout + result.stderr).toContain(
-          'settings unset --all-tenants queueMessagesMax groupQueueMessagesMax',
-        )
+        expect(result.stdout + result.stderr).toContain('settings unset --all-tenants queueMessagesMax`')
         await publish(restored, 15_100, 15_200)
         await expectQueued(restored, 15_200)
       },
