@@ -4,7 +4,6 @@ import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Backlog, ConnectorControl, ConnectorView, PartitionStatus } from '../../connectors/contract.ts'
 import { backlogLimitsOf, type CommonOptions } from '../../connectors/options.ts'
-import { NO_LIMIT } from '../../model/queue-limits.ts'
 import { readBacklogs } from './backlogs.ts'
 import type { ConnectorsClient } from './service.ts'
 
@@ -140,14 +139,18 @@ function collectConnector(sink: MetricSink, connector: ConnectorView, backlogs: 
     },
   )
   sink.gauge('flockmq_connector_paused', '1 while the connector is paused.', connector.paused ? 1 : 0, labels)
-  if (messagesMax < NO_LIMIT) {
-    const help = 'Maximum messages in the backlog of one partition. Absent without a limit.'
-    sink.gauge('flockmq_connector_backlog_limit_messages', help, messagesMax, labels)
-  }
-  if (bytesMax < NO_LIMIT) {
-    const help = 'Maximum size of the backlog of one partition. Absent without a limit.'
-    sink.gauge('flockmq_connector_backlog_limit_bytes', help, bytesMax, labels)
-  }
+  sink.gauge(
+    'flockmq_connector_backlog_limit_messages',
+    'Maximum messages in the backlog of one partition, or 2^50 without a limit.',
+    messagesMax,
+    labels,
+  )
+  sink.gauge(
+    'flockmq_connector_backlog_limit_bytes',
+    'Maximum size of the backlog of one partition, or 2^50 without a limit.',
+    bytesMax,
+    labels,
+  )
   if (backlogs === undefined) return
   sink.gauge(
     'flockmq_connector_backlog_readable',

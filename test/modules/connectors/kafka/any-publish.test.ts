@@ -3,7 +3,7 @@ import { startBroker } from '../../../support/broker.ts'
 import { FakeKafka, type FakeRecord } from '../../../support/kafka/fake.ts'
 import { repeatIfAllowed } from '../../../support/repeat.ts'
 import { until } from '../../../support/wait.ts'
-import { ANY_FILTER, anyPublishes, indexOfTopic, publishAll, storedDeadLetters } from '../any-publish.ts'
+import { ANY_FILTER, anyPublishes, publishAll, storedDeadLetters } from '../any-publish.ts'
 
 const TOKEN = 'owner-9b1deb4d3b7d'
 const MESSAGE_BYTES_MAX = 400_000
