@@ -139,6 +139,8 @@ export interface EngineStats {
   diskBytes?: number
   /** The free space that the engine's largest possible compaction needs; absent if it does not compact. */
   compactionBytes?: number
+  /** The size of the write-ahead log; absent if the engine has none. */
+  logBytes?: number
   batches: number
   syncs: number
   /** Indicators of how far the disk is behind the writes; absent for the memory engine. */

@@ -9,6 +9,11 @@
 export interface DiskRoom {
   /** The free space above the level at which the node rejects all writes. It is negative below that level. */
   spareBytes: number
+  /**
+   * The part of that which the engine's next flush may take. It makes a ceiling begin earlier, but does not lower it, because
+   * the space comes back after the flush, and small queues must not be stopped meanwhile.
+   */
+  flushBytes: number
   /** The node's reserve. Space is short when less than this is spare. */
   reserveBytes: number
 }
@@ -21,7 +26,7 @@ export const RELIEF_FACTOR = 1.25
 /** A tenant that stores less than this part of the reserve gets no ceiling, because stopping it would save little. */
 const STORED_SHARE_MIN = 0.1
 /** A ceiling falls in this many steps, so that not every write changes what the node gossips. */
-const STEPS = 16
+export const STEPS = 16
 /** Maximum tenants with a ceiling on one node. Those that store most are chosen. */
 export const TENANTS_MAX = 32
 
@@ -31,7 +36,7 @@ export const TENANTS_MAX = 32
  * @param before the tenants that have a ceiling so far
  */
 export function ceilingShares(
-  { spareBytes, reserveBytes }: DiskRoom,
+  { spareBytes, flushBytes, reserveBytes }: DiskRoom,
   stored: ReadonlyMap<string, number>,
   before: ReadonlySet<string>,
 ): Map<string, number> {
@@ -43,7 +48,7 @@ export function ceilingShares(
     const threshold = bytes * Math.min(1, reserveBytes / large[0]![1])
     const fall = threshold / 2
     const leftToOthers = stored.size > 1 ? fall : 0
-    if (spareBytes >= (leftToOthers + fall) * (before.has(tenant) ? RELIEF_FACTOR : 1)) continue
+    if (spareBytes - flushBytes >= (leftToOthers + fall) * (before.has(tenant) ? RELIEF_FACTOR : 1)) continue
     const share = (spareBytes - leftToOthers) / fall
     shares.set(tenant, Math.max(0, Math.min(STEPS - 1, Math.ceil(STEPS * share))) / STEPS)
   }

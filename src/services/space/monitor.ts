@@ -3,10 +3,10 @@ import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { BackgroundTask, type Next } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Engine } from '../../kv/engine/engine.ts'
-import { PRESSURE_LIMITS, requiredBytes, SHORT_RESERVES } from '../../kv/store/health/admission.ts'
+import { dependableBytes, PRESSURE_LIMITS, requiredBytes, SHORT_RESERVES } from '../../kv/store/health/admission.ts'
 import { type BacklogName, spaceRemedy } from '../../model/space-ceiling.ts'
 import type { TenantCeiling } from '../../rpc/generated/space.ts'
-import { ceilingShares, type DiskRoom, RELIEF_FACTOR } from './ceiling-rule.ts'
+import { ceilingShares, type DiskRoom, RELIEF_FACTOR, STEPS } from './ceiling-rule.ts'
 import { SAMPLE_MS, SpaceForecast, type StoredData } from './forecast.ts'
 import type { SpaceReports } from './reports.ts'
 
@@ -33,8 +33,11 @@ export interface SpaceMonitorParts {
 }
 
 const POLL_MS = 1_000
-/** The interval while less than twice the reserve is spare. A small disk can lose a reserve within a second. */
+/** The interval while few reserves are spare. A small disk can lose one within a second. */
 const CLOSE_POLL_MS = 200
+const CLOSE_RESERVES = 3
+/** A ceiling stays at its lowest step for this long before it is 0, so that a flush does not stop a tenant's small queues. */
+const ZERO_DELAY_MS = 15_000
 /**
  * With `TENANTS_MAX`, these keep a report below the 16 KiB of a gossiped value. The largest streams and dead-letter
  * queues are listed, and the others stop when the ceiling reaches 0.
@@ -50,6 +53,8 @@ export class SpaceMonitor implements MetricSource {
   #sampleDueMs = 0
   #secondsLeft: number | null = null
   #ceilings: TenantCeiling[] = []
+  /** Since when the rule has given each of these tenants a ceiling of 0. */
+  #zeroSinceMs = new Map<string, number>()
 
   constructor(parts: SpaceMonitorParts) {
     this.#parts = parts
@@ -82,10 +87,12 @@ export class SpaceMonitor implements MetricSource {
 
   #poll(): Next {
     const { engine, data, reports, clock } = this.#parts
-    const disk = engine.stats()
+    const stats = engine.stats()
+    const disk = { ...stats, freeBytes: dependableBytes(stats) }
     const rejectsBelow = requiredBytes(disk, PRESSURE_LIMITS, 0)
     const room = {
-      spareBytes: disk.freeBytes - rejectsBelow,
+      spareBytes: stats.freeBytes - rejectsBelow,
+      flushBytes: stats.freeBytes - disk.freeBytes,
       reserveBytes: requiredBytes(disk, PRESSURE_LIMITS, SHORT_RESERVES) - rejectsBelow,
     }
     this.#setCeilings(this.#ceilingsFor(room))
@@ -95,15 +102,19 @@ export class SpaceMonitor implements MetricSource {
       this.#forecast.add(data.totals(), data.replicas(), nowMs)
       this.#sampleDueMs = nowMs + SAMPLE_MS - POLL_MS / 2
     }
-    if (room.spareBytes < room.reserveBytes || this.#ceilings.length > 0) this.#secondsLeft = 0
+    const spareReserves = (room.spareBytes - room.flushBytes) / room.reserveBytes
+    if (spareReserves < 1 || this.#ceilings.length > 0) this.#secondsLeft = 0
     else if (isSampled || this.#secondsLeft === 0) this.#secondsLeft = this.#forecast.secondsLeft(disk)
     reports.publish({ secondsUntilShort: this.#secondsLeft, ceilings: this.#ceilings })
-    return { periodMs: room.spareBytes < 2 * room.reserveBytes ? CLOSE_POLL_MS : POLL_MS }
+    return { periodMs: spareReserves < CLOSE_RESERVES ? CLOSE_POLL_MS : POLL_MS }
   }
 
   #ceilingsFor(room: DiskRoom): TenantCeiling[] {
-    const { data, hasCeilings } = this.#parts
-    if (room.spareBytes >= RELIEF_FACTOR * room.reserveBytes || !hasCeilings()) return []
+    const { data, hasCeilings, clock } = this.#parts
+    const nowMs = clock.monotonic()
+    const zeroBefore = this.#zeroSinceMs
+    if (zeroBefore.size > 0) this.#zeroSinceMs = new Map()
+    if (room.spareBytes - room.flushBytes >= RELIEF_FACTOR * room.reserveBytes || !hasCeilings()) return []
     let stoppedBytes = 0
     const before = new Set(this.#ceilings.map(({ tenant }) => tenant))
     return [...ceilingShares(room, data.byTenant(), before)].flatMap(([tenant, share]) => {
@@ -111,7 +122,9 @@ export class SpaceMonitor implements MetricSource {
       const queue = data.largestQueueOf(tenant)
       const largest = (listed[0]?.bytes ?? 0) > (queue?.bytes ?? 0) ? listed[0]! : queue
       if (largest === null) return []
-      const bytes = Math.floor(share * largest.bytes)
+      if (share === 0) this.#zeroSinceMs.set(tenant, zeroBefore.get(tenant) ?? nowMs)
+      const isZero = nowMs - (this.#zeroSinceMs.get(tenant) ?? nowMs) >= ZERO_DELAY_MS
+      const bytes = isZero ? 0 : Math.ceil(Math.max(share, 1 / STEPS) * largest.bytes)
       const stopped: string[] = []
       for (const { id } of listed.filter((each) => bytes > 0 && each.bytes >= bytes)) {
         stoppedBytes += Buffer.byteLength(id) + 3

@@ -12,14 +12,15 @@ export interface NodeSpace {
 
 /** Watches this node's disk, and makes this process apply the ceilings of all nodes. */
 export function startSpace(parts: StorageParts, engine: Engine): NodeSpace {
-  const { cluster, ranges, services, clock, log, stops } = parts
+  const { context, cluster, ranges, services, clock, log, stops } = parts
   const reports = new SpaceReports(cluster.overlay.keys)
   const apply = (): void => services.parts.ceilings.replace(reports.ceilings())
   apply()
   stops.push(reports.watch(apply))
   const hasCeilings = (): boolean => ranges.isOpen('space-ceiling')
   const monitor = new SpaceMonitor({ engine, data: localData(parts), reports, hasCeilings, clock, log })
-  monitor.start()
+  // A worker shares the disk of its main process.
+  if (context.worker === undefined) monitor.start()
   stops.push(() => monitor.stop())
   return { monitor, reports }
 }

@@ -192,6 +192,8 @@ test('many queues of one size stop together, and at a ceiling of 0 the refusal n
   for (const id of devices) expect(await refusalOf(id)).toContain(`"${id}"`)
   expect(await publish('small', 'fits')).toBe('accepted')
   await setSpare(0.4)
+  expect(await publish('small', 'a flush may have taken the space')).toBe('accepted')
+  await it.world.run(15_000)
   expect(await publish('small', 'fits')).toContain('sessions end device-7')
   expect(await publish('no/subscriber')).toBe('accepted')
   await setSpare(1.3)

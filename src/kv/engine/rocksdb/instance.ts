@@ -395,7 +395,8 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
   stats(): EngineStats {
     const { freeBytes, diskBytes, engineStats } = this.#monitor
     const pressure = this.#usage.pressure(this.commit.oldestWriteMs)
-    return { freeBytes, diskBytes, compactionBytes: engineStats.compactionBytes, ...this.commit.counts, pressure }
+    const { compactionBytes, logBytes } = engineStats
+    return { freeBytes, diskBytes, compactionBytes, logBytes, ...this.commit.counts, pressure }
   }
 
   reclaim(): void {

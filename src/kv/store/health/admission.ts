@@ -100,7 +100,7 @@ export class FreeSpaceMonitor {
     const limits = { ...PRESSURE_LIMITS, ...pressureLimits }
     this.refusal = checkDiskPressure(stats, before, limits)
     const spareFiles = limits.filesMax() - (stats.pressure?.files ?? 0)
-    if (spareFiles < 0 || stats.freeBytes < requiredBytes(stats, limits, RECLAIM_RESERVES)) engine.reclaim?.()
+    if (spareFiles < 0 || dependableBytes(stats) < requiredBytes(stats, limits, RECLAIM_RESERVES)) engine.reclaim?.()
     this.lastingRefusal = this.refusal !== null && refusesGrowth(this.refusal) ? this.refusal : null
     if (this.lastingRefusal !== null && before === null)
       log.warn({ err: this.lastingRefusal }, 'Disk almost full: rejecting writes')
@@ -152,6 +152,14 @@ export function checkDiskPressure(
     )
   const isBehind = pressure.stalled || pressure.level0Files > limits.level0FilesMax
   return isBehind ? new BrokerError('OVERLOADED', 'Writes are delayed: disk compaction is falling behind') : null
+}
+
+/**
+ * Returns the free space that is left while the engine flushes its write-ahead log. The new files are written before the
+ * log is deleted, and need headroom for their compaction. On a small disk, one flush can thus take more than a reserve.
+ */
+export function dependableBytes({ freeBytes, logBytes = 0 }: Pick<EngineStats, 'freeBytes' | 'logBytes'>): number {
+  return freeBytes - 2 * logBytes
 }
 
 /**

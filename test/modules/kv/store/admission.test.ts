@@ -66,6 +66,17 @@ test('near the limit, the engine reclaims space before it is short, and a full d
   watch.stop()
 })
 
+test('the space that a flush of the log needs counts as used when the engine decides to reclaim', async () => {
+  const world = new World({ seed: 1 })
+  let reclaims = 0
+  const withLog = () => ({ ...stats(13 * GIB, 100 * GIB), logBytes: GIB })
+  const engine = { stats: withLog, reclaim: () => void reclaims++ } as unknown as StoreOptions['engine']
+  const watch = new FreeSpaceMonitor({ engine, log: silentLogger, clock: world.clock })
+  await world.run(150)
+  expect([reclaims > 0, watch.refusal]).toEqual([true, null])
+  watch.stop()
+})
+
 test('a slow disk is logged once a minute, and a stalled one is reported but rejects nothing', async () => {
   const world = new World({ seed: 1 })
   const logged: string[] = []

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { ceilingShares, TENANTS_MAX } from '../../../../src/services/space/ceiling-rule.ts'
 
 function sharesAt(spareBytes: number, stored: Record<string, number>, before: string[] = []): Record<string, number> {
-  const room = { spareBytes, reserveBytes: 1_000 }
+  const room = { spareBytes, flushBytes: 0, reserveBytes: 1_000 }
   return Object.fromEntries(ceilingShares(room, new Map(Object.entries(stored)), new Set(before)))
 }
 
@@ -29,6 +29,13 @@ test.each<[spare: number, shares: Record<string, number>]>([
 
 test('a tenant with empty queues counts as another tenant', () => {
   expect(sharesAt(750, { most: 8_000, idle: 0 })).toEqual({ most: 0.5 })
+})
+
+test('a pending flush stops the largest queue early, but no smaller one', () => {
+  const room = { spareBytes: 1_400, flushBytes: 1_300, reserveBytes: 1_000 }
+  expect([...ceilingShares(room, new Map(Object.entries({ most: 8_000, idle: 0 })), new Set())]).toEqual([
+    ['most', 15 / 16],
+  ])
 })
 
 test('a ceiling ends only once a quarter more is spare', () => {
