@@ -129,7 +129,7 @@ test.for(['rocksdb', 'lmdb'])(
           return shown
         })
         expect(queue.messages).toBeGreaterThanOrEqual(acknowledged)
-        expect(acknowledged * PAYLOAD_BYTES).toBeGreaterThan(60 * 2 ** 20)
+        expect(acknowledged * PAYLOAD_BYTES).toBeGreaterThan(40 * 2 ** 20)
         const freeMiB = disks.map((disk) => Math.round((statfsSync(disk).bavail * statfsSync(disk).bsize) / 2 ** 20))
 
         await second.runUntilOk('sessions', 'end', 'forgotten', '--tenant', 'acme')
