@@ -26,8 +26,8 @@ export interface SpaceMonitorParts {
   engine: Pick<Engine, 'stats'>
   data: LocalData
   reports: Pick<SpaceReports, 'publish'>
-  /** Whether the feature gate `space-ceiling` is open. */
-  hasCeilings(): boolean
+  /** Whether this node sets ceilings. `isFull` is true while it rejects all writes. */
+  hasCeilings(isFull: boolean): boolean
   clock: Clock
   log: Logger
 }
@@ -114,7 +114,8 @@ export class SpaceMonitor implements MetricSource {
     const nowMs = clock.monotonic()
     const zeroBefore = this.#zeroSinceMs
     if (zeroBefore.size > 0) this.#zeroSinceMs = new Map()
-    if (room.spareBytes - room.flushBytes >= RELIEF_FACTOR * room.reserveBytes || !hasCeilings()) return []
+    if (room.spareBytes - room.flushBytes >= RELIEF_FACTOR * room.reserveBytes || !hasCeilings(room.spareBytes < 0))
+      return []
     let stoppedBytes = 0
     const before = new Set(this.#ceilings.map(({ tenant }) => tenant))
     return [...ceilingShares(room, data.byTenant(), before)].flatMap(([tenant, share]) => {

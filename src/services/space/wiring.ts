@@ -17,7 +17,10 @@ export function startSpace(parts: StorageParts, engine: Engine): NodeSpace {
   const apply = (): void => services.parts.ceilings.replace(reports.ceilings())
   apply()
   stops.push(reports.watch(apply))
-  const hasCeilings = (): boolean => ranges.isOpen('space-ceiling')
+  const stores = (): number =>
+    cluster.members().filter(({ state, roles }) => state === 'alive' && roles.includes('inbox')).length
+  // A ceiling can no longer protect a disk that is full, and the other nodes have a quorum without it.
+  const hasCeilings = (isFull: boolean): boolean => ranges.isOpen('space-ceiling') && !(isFull && stores() >= 3)
   const monitor = new SpaceMonitor({ engine, data: localData(parts), reports, hasCeilings, clock, log })
   // A worker shares the disk of its main process.
   if (context.worker === undefined) monitor.start()

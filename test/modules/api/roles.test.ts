@@ -101,6 +101,10 @@ test('the documentation marks the routes that need a cluster-wide token', async 
       ...SETTINGS,
       ...CONNECTORS,
       ...PAUSES,
+      ...['retry', 'purge', '{sequence}/retry'].map(
+        (end) => `post /tenants/{tenant}/connectors/{name}/dead-letters/${end}`,
+      ),
+      'delete /tenants/{tenant}/connectors/{name}/dead-letters/{sequence}',
       ...LIFE_CYCLE,
       'get /tenants/{tenant}/state',
       'get /tenants/{tenant}/deletion',

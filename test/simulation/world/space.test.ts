@@ -260,3 +260,15 @@ test('the largest stream stops and misses QoS 0, and a smaller one keeps recordi
   await it.world.run(3_000)
   expect(await publish('large')).toBe('accepted')
 })
+
+test('a disk that another program has filled stops no queue, because the other nodes have a quorum', async () => {
+  const { offline, fill, refusalOf, publish, end } = await newTenant()
+  await offline('back-end', 't')
+  await fill('t')
+  await setSpare(0.6)
+  expect(await refusalOf('t')).toContain('disk space is short')
+  await setSpare(-0.5)
+  await it.world.run(20_000)
+  expect(await publish('t')).toBe('accepted')
+  await end('back-end')
+})

@@ -14,7 +14,10 @@ test("each copy in a connector's queue is charged to the tenant's fan-out rate",
   const use = new TenantQuotaUsage(tenant)
   const rate = use.rates.persistentFanoutBytesPerSecond
   rate.setShare(1_000)
-  const parts = { quotas: { of: () => use }, inbox: { insert() {}, fullQueues: { has: () => false } } }
+  const parts = {
+    quotas: { of: () => use },
+    inbox: { insert() {}, fullQueues: { has: () => false, isAtCeiling: () => false } },
+  }
   const delivery = new ConnectorReceiver(parts as never)
   const queues = ['a', 'b', 'c'].map((name) => ({ inbox: connectorInbox({ name, id: name }, 0, 1) }) as MatchedInbox)
   const publication = new Publication()

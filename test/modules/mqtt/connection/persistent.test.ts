@@ -147,7 +147,6 @@ describe('feeds', () => {
       memory: expect.objectContaining({ shareBytes: Infinity }),
       isClient: true,
       isWindowStated: true,
-      keepAliveSeconds: 60,
     })
     expect(harness.inbox.feedOptions.get('p g')!.credit).toBe(7)
     expect(harness.inbox.feedOptions.get('q')!.credit).toBe(32_766)
