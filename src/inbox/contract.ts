@@ -41,6 +41,8 @@ export interface Inbox
   readonly acceptsQueueLimits: boolean
   /** True once the feature gate `queue-upkeep` is open. */
   readonly acceptsQueueUpkeep?: boolean
+  /** True once the feature gate `unlimited-queues` is open. Until then, another node may store the former default limits. */
+  readonly hasCurrentDefaults?: boolean
 
   /**
    * True if clean-session clients may receive messages from a shared subscription's stored queue. All nodes must run a

@@ -149,6 +149,10 @@ export class InboxNode {
     return this.#options.isOpen('queue-upkeep')
   }
 
+  get hasCurrentDefaults(): boolean {
+    return this.#options.isOpen('unlimited-queues')
+  }
+
   get acceptsSubscriptionSettings(): boolean {
     return this.#options.isOpen('subscription-settings')
   }

@@ -24,6 +24,14 @@ export interface CurrentLimitsParts {
   isCaughtUp?(): boolean
 }
 
+/** What a tenant's limits depend on, and when this node saw that change. */
+interface Seen {
+  settings: TenantSettings | null
+  users: number
+  hasCurrentDefaults: boolean
+  atMs: number
+}
+
 /**
  * Supplies the limits of the queues that this node's messages go to, so that a change also reaches those without a
  * connected consumer. A node that cannot know the limits changes none.
@@ -31,22 +39,27 @@ export interface CurrentLimitsParts {
 export class CurrentLimits implements LimitsProvider {
   readonly #parts: CurrentLimitsParts
   readonly #groups: GroupLimitUpdates
-  readonly #seen = new Map<TenantId, { settings: TenantSettings | null; users: number; atMs: number }>()
+  readonly #seen = new Map<TenantId, Seen>()
 
   constructor(parts: CurrentLimitsParts) {
     this.#parts = parts
     this.#groups = new GroupLimitUpdates(parts.inbox)
   }
 
-  /** Hot path: called for each message to persistent sessions (benchmark: `persistent`). */
+  /**
+   * The end of a rolling upgrade counts as a change, because the limits that an old node has stored may be more recent
+   * than this node's start. Hot path: called for each message to persistent sessions (benchmark: `persistent`).
+   */
   changedAtMs(tenant: TenantId): number {
     const settings = this.#settingsOf(tenant)
     const users = this.#parts.auth?.offlineLimits?.revision(tenant) ?? 0
+    const hasCurrentDefaults = this.#parts.inbox.hasCurrentDefaults === true
     const seen = this.#seen.get(tenant)
-    if (seen?.settings === settings && seen.users === users) return seen.atMs
+    if (seen?.settings === settings && seen.users === users && seen.hasCurrentDefaults === hasCurrentDefaults)
+      return seen.atMs
     if (this.#seen.size >= heapCapacity(TENANTS_MAX)) this.#seen.clear()
     const atMs = Math.max(Math.ceil(this.#parts.clock.now()), (seen?.atMs ?? 0) + 1)
-    this.#seen.set(tenant, { settings, users, atMs })
+    this.#seen.set(tenant, { settings, users, hasCurrentDefaults, atMs })
     return atMs
   }
 

@@ -9,6 +9,7 @@ import { REASON } from '../../../src/mqtt/codec/index.ts'
 import * as prefixGates from '../../../src/services/tenants/prefix-gates.ts'
 import { FORMER_BACKEND_LIMITS } from '../../../src/tenant/former-defaults.ts'
 import { fewerInCi } from '../../suite/long.ts'
+import type { Machine } from './node.ts'
 import { connected, numbers, ScriptedClient, TENANT } from './scripted-client.ts'
 import { configOf } from './setup.ts'
 import { BrokerWorld } from './world.ts'
@@ -168,6 +169,33 @@ test.each(fewerInCi([1, 3]))('the sessions of an earlier release lose its defaul
   expect(await backlogOf(it, 'month', lasting(30 * DAY))).toEqual(numbers(300))
   expect(await backlogOf(it, 'older', MQTT_3)).toEqual(numbers(300))
   expect(await backlogOf(it, 'week', lasting(7 * DAY))).toBeNull()
+})
+
+test("a session and a group lose the limit that an old node gave them after another node's upgrade", async () => {
+  const { it } = await formerCluster(2)
+  const [first, last] = it.machines as [Machine, Machine]
+  last.node!.settings.setDefault('groupQueueMessagesMax', 100)
+  const upgrade = async (machine: Machine): Promise<void> => {
+    await it.stop(machine)
+    machine.gates = ALL_GATES
+    it.start(machine)
+    await it.untilReady()
+    await it.world.run(10_000)
+  }
+  const leave = async (id: string, filter: string): Promise<void> => {
+    ;(await connected(it, last, { id, filters: [filter], ...MQTT_3 })).leave('disconnect')
+    await it.world.run(3_000)
+  }
+  await upgrade(first)
+  await leave('worker', '$share/g/t')
+  await publish(it, numbers(1))
+  await it.world.run(3_000)
+  await leave('worker', '$share/g/t')
+  await leave('billing', 't')
+  await upgrade(last)
+  await publish(it, numbers(300).slice(1))
+  for (const id of ['billing', 'worker'])
+    expect.soft(await backlogOf(it, id, MQTT_3), id).toEqual(numbers(300).slice(1))
 })
 
 test.each([
