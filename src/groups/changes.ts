@@ -65,14 +65,26 @@ export class GroupChanges extends CatalogChanges<GroupRecord> {
     return changedTo({ ...stored, ...definition }, stored)
   }
 
-  /** A limit is only ever raised, because the tenant's may have been lowered since the group was created. */
+  /**
+   * A limit is only ever raised, because the tenant's may have been lowered since the group was created. The policy
+   * `oldest` stays if the tenant has it, because that is no longer a default and so was set.
+   */
   override withCurrentDefaults(record: GroupRecord, fields: readonly string[]): GroupRecord {
     const inherited = this.inheritedBy(record)
     const next = { ...record }
     for (const limit of ['messagesMax', 'bytesMax'] as const)
       if (fields.includes(limit) && toQueueLimit(inherited[limit]) > record[limit]) next[limit] = inherited[limit]
-    if (fields.includes('dropPolicy')) next.dropPolicy = inherited.dropPolicy
+    if (fields.includes('dropPolicy') && this.#parts.settings.of(record.tenant).groupQueueDropPolicy !== 'oldest')
+      next.dropPolicy = inherited.dropPolicy
     return changedTo(next, record)
+  }
+
+  protected override warningAfterLifting(
+    { messagesMax, bytesMax }: GroupRecord,
+    changed: readonly string[],
+  ): string | null {
+    if (!changed.includes('dropPolicy') || (messagesMax === 0 && bytesMax === 0)) return null
+    return 'Group now refuses publishers at its limit: to drop its oldest jobs as before, run `flockmq groups update NAME --drop-policy oldest`'
   }
 
   protected quotaFor(record: GroupRecord): number {

@@ -48,8 +48,13 @@ export abstract class CatalogChanges<Entry extends CatalogEntry> {
     return record
   }
 
-  /** Replaces a record's former defaults, except those that a configuration file states. Returns the changed fields. */
-  async liftLimits(key: string): Promise<string[]> {
+  /** Returns what an operator must know about a record whose `changed` fields have lost their former defaults. */
+  protected warningAfterLifting(_record: Entry, _changed: readonly string[]): string | null {
+    return null
+  }
+
+  /** Replaces a record's former defaults, except those that a configuration file states. */
+  async liftLimits(key: string): Promise<{ changed: string[]; warning: string | null }> {
     let changed: string[] = []
     const record = await this.change<Entry | null>(key, (stored) => {
       changed = []
@@ -61,8 +66,9 @@ export abstract class CatalogChanges<Entry extends CatalogEntry> {
       changed = unstated.filter((field) => limitsOf(this.#kind, next)[field] !== limitsOf(this.#kind, stored)[field])
       return this.#withChosenLimits(next)
     })
-    if (changed.length > 0) await this.apply(record!)
-    return changed
+    if (changed.length === 0) return { changed, warning: null }
+    await this.apply(record!)
+    return { changed, warning: this.warningAfterLifting(record!, changed) }
   }
 
   #withChosenLimits(record: Entry): Entry {

@@ -72,9 +72,10 @@ export class ChangeFinisher<Entry extends CatalogEntry> {
 
   async #liftLimits(key: string): Promise<void> {
     const { copy, changes, log } = this.#parts
-    const options = await changes.liftLimits(key)
+    const { changed: options, warning } = await changes.liftLimits(key)
     const [tenant, name] = key.split('/')
-    if (options.length > 0)
-      log.info({ [copy.kind.noun]: name, tenant, options }, 'Former default limits replaced with the current defaults')
+    const fields = { [copy.kind.noun]: name, tenant, options }
+    if (warning !== null) log.warn(fields, warning)
+    else if (options.length > 0) log.info(fields, 'Former default limits replaced with the current defaults')
   }
 }

@@ -1,5 +1,5 @@
 /** The streams and groups of an upgraded cluster lose the limits that nobody had set, and keep all others. */
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { readOptions } from '../../../src/base/options/option-mapping.ts'
 import { ALL_GATES, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
 import type { Config } from '../../../src/config/index.ts'
@@ -10,6 +10,7 @@ import type { TenantId } from '../../../src/model/ids.ts'
 import { NO_LIMIT } from '../../../src/model/queue-limits.ts'
 import { NO_SIZE_LIMIT } from '../../../src/model/stream-size-limit.ts'
 import { parseStreamDefinition, STREAM_OPTIONS } from '../../../src/stream/definition.ts'
+import { configOf } from './setup.ts'
 import { BrokerWorld } from './world.ts'
 
 const TENANT = 'default' as TenantId
@@ -17,9 +18,11 @@ const GIB = 1024 ** 3
 const FORMER_GROUP = { filter: 'j', messagesMax: 1_000_000, bytesMax: GIB, dropPolicy: 'oldest' }
 
 /** A node with the gates of 0.8.0. */
-async function oldNode() {
+async function oldNode(settings: string[] = []) {
   const it = new BrokerWorld({ seed: 1, nodes: 1, gates: gatesOfRelease('0.8.0') })
   const machine = it.machines[0]!
+  if (settings.length > 0) machine.config = configOf(settings)
+  const log = vi.spyOn(it, 'recordLog')
   it.start(machine)
   await it.untilReady()
   const restart = async (): Promise<void> => {
@@ -30,7 +33,7 @@ async function oldNode() {
     await it.world.run(5_000)
   }
   const configure = (sections: Partial<Config>) => machine.node!.reload({ ...machine.config, ...sections })
-  return { configure, world: it.world, parts: () => machine.node!.services.parts, restart }
+  return { configure, log, world: it.world, parts: () => machine.node!.services.parts, restart }
 }
 
 test('a stream that was given only an age has no size limit, also if it is older than that rule', async () => {
@@ -101,4 +104,22 @@ test('a group of an earlier release gets the current defaults, but keeps what it
   })
   const queue = parts().inbox.queues.report({ tenant: TENANT, inbox: groupInbox(groupKeyOf(groups().former!)) })
   expect(await world.resolve(queue)).toMatchObject({ messagesMax: NO_LIMIT, bytesMax: NO_LIMIT, refuses: true })
+})
+
+test.each([
+  [[], 'refuse'],
+  [['groupQueueDropPolicy=oldest'], 'oldest'],
+  [['queueDropPolicy=oldest'], 'oldest'],
+  [['queueDropPolicy=oldest', 'groupQueueDropPolicy=refuse'], 'refuse'],
+])('with the settings %j, a group that dropped its oldest jobs has the policy %s', async (settings, dropPolicy) => {
+  const { world, parts, restart, log } = await oldNode(settings.map((each) => `tenants.default.${each}`))
+  await world.resolve(parts().groups.create(TENANT, 'former', FORMER_GROUP))
+  await world.resolve(parts().groups.create(TENANT, 'latest', { ...FORMER_GROUP, messagesMax: 100 }))
+  await restart()
+  expect(parts().groups.list(TENANT)).toMatchObject([
+    { name: 'former', messagesMax: 0, dropPolicy },
+    { name: 'latest', messagesMax: 100, dropPolicy },
+  ])
+  const warned = log.mock.calls.filter(([level, , , text]) => level === 'warn' && text.includes('--drop-policy oldest'))
+  expect(warned.map(([, , fields]) => fields)).toMatchObject(dropPolicy === 'refuse' ? [{ group: 'latest' }] : [])
 })
