@@ -16,6 +16,8 @@ const RESPONSE_BYTES_MAX = 64 * 1024
 /** Bounds of the delay before a failed webhook request is retried. The delay doubles after each failure. */
 const PAUSE_MS_MIN = 500
 const PAUSE_MS_MAX = 30_000
+/** The most later events that are tried in one attempt, to find one that the webhook accepts. */
+const PROBES_MAX = 16
 
 interface Batch {
   /** A retry has the same id as the first attempt, so that the receiver can drop duplicates. */
@@ -26,8 +28,8 @@ interface Batch {
 /**
  * Posts events to a webhook in order and in batches, one request at a time. A failed batch is retried with the same
  * `batch` id until it is accepted. Meanwhile up to `waitingMax` events are queued, and further ones are dropped and
- * counted. A batch whose content is rejected is halved. A single event is dropped only if the webhook rejects it both before
- * and after it accepts a later one, because it would otherwise block all others.
+ * counted. A batch whose content is rejected is halved. If a single event is rejected, later ones are tried, newest first. Once
+ * one is accepted, the rejected events at the head of the queue are dropped, because they would otherwise block all others.
  */
 export class WebhookSink implements EventPlugin, MetricSource {
   readonly name: string
@@ -45,8 +47,15 @@ export class WebhookSink implements EventPlugin, MetricSource {
   #batches = 0
   /** The size of the next batch. It is halved by a rejection, and doubled by a success. */
   #batchMax: number
-  /** Counts the later events that the webhook has rejected too, so that the next attempt tries another. */
-  #rejectedProbes = 0
+  /** The later events that the webhook has rejected too, so that the next attempt tries others. */
+  #rejectedProbes = new WeakSet<BrokerEvent>()
+  /**
+   * The number of events at the head of the queue that an accepted probe has overtaken. Each is dropped if it is rejected. Any
+   * other response resets the number, so that the next outage drops nothing.
+   */
+  #overtaken = 0
+  /** Describes the latest rejection, for the log. */
+  #rejection = ''
   readonly #sending: BackgroundTask
   #failures = 0
   /** The retry delay that the webhook's last response requested with `Retry-After`. */
@@ -119,31 +128,47 @@ export class WebhookSink implements EventPlugin, MetricSource {
     do {
       const batch = (this.#batch ??= this.#batchOf(this.#waiting.splice(0, this.#batchMax)))
       const outcome = await this.#call(batch)
+      if (outcome !== 'rejected') this.#overtaken = 0
       if (outcome === 'failed') return false
       if (outcome === 'ok') this.#batchMax = Math.min(2 * this.#batchMax, this.#options.batchMax)
       else if (batch.events.length > 1) {
         this.#waiting = [...batch.events, ...this.#waiting]
         this.#batchMax = Math.ceil(batch.events.length / 2)
-      } else if (!(await this.#settleRejected(batch))) return false
+      } else if (this.#overtaken > 0) this.#drop(batch.events[0]!)
+      else if (await this.#probe()) continue
+      else return false
       this.#batch = null
-    } while (this.#waiting.length >= (this.#sending.isStopped ? 1 : this.#batchMax))
+    } while (this.#batch !== null || this.#waiting.length >= (this.#sending.isStopped ? 1 : this.#batchMax))
     return true
   }
 
-  /** Tries a later event, to tell a bad event from a webhook that rejects all. Returns false if this one must be retried. */
-  async #settleRejected(batch: Batch): Promise<boolean> {
-    if (this.#waiting.length === 0) return false
-    const at = this.#rejectedProbes++ % this.#waiting.length
-    if ((await this.#call(this.#batchOf([this.#waiting[at]!]))) !== 'ok') return false
-    this.#waiting.splice(at, 1)
-    this.#rejectedProbes = 0
-    const outcome = await this.#call(batch)
-    if (outcome !== 'rejected') return outcome === 'ok'
-    this.#failures = 0
+  /** Tries later events, to tell a bad event from a webhook that rejects all. Returns whether one was accepted. */
+  async #probe(): Promise<boolean> {
+    for (let i = 0; i < PROBES_MAX; i++) {
+      const at = this.#waiting.findLastIndex((event) => !this.#rejectedProbes.has(event))
+      if (at < 0) {
+        // All have been tried. The next attempt starts again, because the webhook may have rejected good ones in an outage.
+        if (i === 0) this.#rejectedProbes = new WeakSet()
+        break
+      }
+      const event = this.#waiting[at]!
+      const outcome = await this.#call(this.#batchOf([event]))
+      if (outcome === 'failed') return false
+      if (outcome === 'ok') {
+        this.#waiting.splice(at, 1)
+        this.#overtaken = at + 1
+        return true
+      }
+      this.#rejectedProbes.add(event)
+    }
+    this.#failed(this.#rejection)
+    return false
+  }
+
+  #drop({ type }: BrokerEvent): void {
+    this.#overtaken--
     this.#counts.lost++
-    const fields = { sink: this.name, type: batch.events[0]!.type }
-    this.#logger.warn(fields, 'Webhook rejects one event but accepts others: dropping it')
-    return true
+    this.#logger.warn({ sink: this.name, type }, 'Webhook rejects one event but accepts others: dropping it')
   }
 
   #batchOf(events: readonly BrokerEvent[]): Batch {
@@ -162,7 +187,9 @@ export class WebhookSink implements EventPlugin, MetricSource {
         return 'ok'
       }
       const isRejected = blamesContent(status) && retryAfterMs === 0
-      if (!isRejected || events.length === 1) this.#failed(`The webhook returned ${describeStatus(status)}`)
+      const problem = `The webhook returned ${describeStatus(status)}`
+      if (isRejected) this.#rejection = problem
+      else this.#failed(problem)
       return isRejected ? 'rejected' : 'failed'
     } catch (error) {
       this.#failed(errorMessage(error))

@@ -144,6 +144,15 @@ test('only an event that a webhook rejects while it accepts others is dropped', 
   expect(logger.lines.at(-1)?.message).toBe('Webhook rejects one event but accepts others: dropping it')
 })
 
+test('a run of rejected events costs few requests and no retry delay', async () => {
+  const hook = await webhook()
+  hook.rejects = [...'abcdefghijyz']
+  const { connected, count } = setup({ type: 'webhook', url: hook.url, batchMax: 14 })
+  for (const client of 'abcdefghijklyz') connected(client)
+  await until(() => expect([count('taken'), count('lost')]).toEqual([2, 10]))
+  expect(hook.calls.length).toBeLessThan(30)
+})
+
 test('events that a webhook has not accepted at shutdown are counted as lost', async () => {
   const hook = await webhook()
   hook.status = 0
