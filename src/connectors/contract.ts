@@ -154,6 +154,16 @@ export function resultOf(parts: readonly { outcome: null | Rejection | undefined
 /** A message that a connector received from the remote system. Its topic is already mapped to the local topic. */
 export type InboundMessage = Omit<Message, 'timestamp' | 'publisher'>
 
+/** The permanent failure of an inbound message. Its dead letter keeps the `timestamp`, which precedes those of later messages. */
+export class InboundRefusal extends BrokerError {
+  readonly timestamp: number
+
+  constructor(cause: Error, timestamp: number) {
+    super('INVALID_ARGUMENT', cause.message, { cause })
+    this.timestamp = timestamp
+  }
+}
+
 /**
  * A temporary failure for which the remote system has said how long to wait before a retry. A connector driver's other
  * errors are retried too.

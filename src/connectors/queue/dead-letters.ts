@@ -23,7 +23,7 @@ export async function addDeadLetter(
   const isOutbound = kind === 'message' || kind === 'event'
   const stopped = deadLetters.ceilingRefusal(deadLetterKey(connector), isOutbound)
   if (stopped !== null) throw stopped
-  const stored = isOutbound ? message : { ...message, timestamp: hlc.next(clock.now()) }
+  const stored = isOutbound ? message : { ...message, timestamp: message.timestamp || hlc.next(clock.now()) }
   const reason = isOutbound ? 'rejected' : 'unpublishable'
   const limits = backlogLimitsOf(connector.definition.backlog)
   if (await deadLetters.add(deadLetterKey(connector), stored, { ...letter, reason, context: kind, limits })) return true

@@ -3,7 +3,7 @@ import { BrokerError } from '../../base/errors.ts'
 import { connectorClientId, connectorInboxPrefix } from '../../model/connector-inbox.ts'
 import type { Message } from '../../model/message.ts'
 import { MessageOverQuota } from '../../model/refusals.ts'
-import type { Connector, InboundMessage } from '../contract.ts'
+import { type Connector, type InboundMessage, InboundRefusal } from '../contract.ts'
 import type { QueueParts } from './parts.ts'
 
 /** A message that exceeds a tenant's rate quota is retried every `THROTTLE_MS`, for at most `THROTTLE_MS_MAX`. */
@@ -60,7 +60,11 @@ export class InboundPublisher {
     this.#onIdle = onIdle
   }
 
-  publish({ topic, payload, qos, retain, properties, expirySeconds }: InboundMessage): Promise<void> {
+  /** @param timestamp that of a retried dead letter, or 0 for a new message */
+  publish(
+    { topic, payload, qos, retain, properties, expirySeconds }: InboundMessage,
+    timestamp: number,
+  ): Promise<void> {
     // Copy the payload and properties. They may be views into the connector's read buffer, and subscribers' queues keep
     // them after this call.
     const message: Message = {
@@ -70,7 +74,7 @@ export class InboundPublisher {
       retain,
       properties: properties.length === 0 ? properties : Buffer.from(properties),
       expirySeconds,
-      timestamp: 0,
+      timestamp,
       publisher: this.#clientId,
     }
     return new Promise((resolve, reject) => {
@@ -112,7 +116,7 @@ export class InboundPublisher {
       queueMicrotask(() => this.#settle())
       return true
     }
-    message.timestamp = hlc.next(clock.now())
+    message.timestamp ||= hlc.next(clock.now())
     router.publish('connector', tenant, message, { ownQueues: this.#ownQueues }).then(
       () => {
         pending.outcome = null
@@ -127,9 +131,10 @@ export class InboundPublisher {
   }
 
   #fail(pending: Pending, error: Error): void {
-    if (error instanceof MessageOverQuota) {
-      // A retry would block the messages behind this one, and repeat it to the subscribers that already have it.
-      pending.outcome = new BrokerError('INVALID_ARGUMENT', error.message, { cause: error })
+    // Retrying a message that is over a quota would block the ones behind it, and repeat it to the subscribers that have it.
+    if (error instanceof MessageOverQuota || hasCode(error, 'INVALID_ARGUMENT')) {
+      const { hlc, clock } = this.#parts
+      pending.outcome = new InboundRefusal(error, pending.message.timestamp || hlc.next(clock.now()))
       return
     }
     // Report any other exceeded quota as a temporary failure, so that the connector retries the message instead of giving up
@@ -137,7 +142,7 @@ export class InboundPublisher {
     pending.outcome = hasCode(error, 'QUOTA_EXCEEDED')
       ? new BrokerError('OVERLOADED', error.message, { cause: error })
       : error
-    if (!hasCode(error, 'INVALID_ARGUMENT')) this.#failure ??= pending.outcome
+    this.#failure ??= pending.outcome
   }
 
   #settle(): void {

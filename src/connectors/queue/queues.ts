@@ -2,7 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import { within } from '../../base/time/clock.ts'
 import { hlcToMs } from '../../base/time/hlc.ts'
 import type { DeadLetter } from '../../inbox/index.ts'
-import type { Message } from '../../model/message.ts'
+import { type Message, remainingExpirySeconds } from '../../model/message.ts'
 import type {
   Backlog,
   Connector,
@@ -62,14 +62,14 @@ export class InboxConnectorQueues implements ConnectorQueues {
     return { messages, bytes, oldestAgeMs, dropped }
   }
 
-  publish(connector: Connector, message: InboundMessage): Promise<void> {
+  publish(connector: Connector, message: InboundMessage, timestamp = 0): Promise<void> {
     const { id } = connector
     let publisher = this.#publishers.get(id)
     if (publisher === undefined) {
       publisher = new InboundPublisher(this.#parts, connector, () => this.#publishers.delete(id))
       this.#publishers.set(id, publisher)
     }
-    return publisher.publish(message)
+    return publisher.publish(message, timestamp)
   }
 
   addDeadLetter(connector: Connector, message: Message, letter: ConnectorDeadLetter): Promise<boolean> {
@@ -79,7 +79,13 @@ export class InboxConnectorQueues implements ConnectorQueues {
   async retryDeadLetter(connector: Connector, { sequence, message, failure }: DeadLetter): Promise<void> {
     const kind = failure.extension?.context as ConnectorDeadLetter['kind']
     if (kind === 'message' || kind === 'event') return await requeue(this.#parts, connector, message, kind === 'event')
-    if (kind === 'inbound') return await this.publish(connector, message)
+    if (kind === 'inbound') {
+      // The message keeps its timestamp, so it replaces no newer retained message, and it still expires.
+      const { clock, events } = this.#parts
+      if (remainingExpirySeconds(message, clock.now()) !== 0)
+        return await this.publish(connector, message, message.timestamp)
+      return events.drop('expired', connector.tenant, message.publisher, message.topic, message.qos)
+    }
     const remedy = 'publish its payload yourself if you need it, and then delete it'
     throw new BrokerError(
       'INVALID_ARGUMENT',

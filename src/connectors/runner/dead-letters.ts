@@ -74,9 +74,14 @@ export class DeadLetters {
     }
   }
 
-  /** Like {@link add}, for a message from the remote system. Its topic may be invalid, and it may have any size. */
-  addInbound(inbound: InboundMessage, cause: string, kind: 'inbound' | 'unconverted'): Promise<void> {
-    const message = { ...inbound, publisher: connectorClientId(this.#options.connector.name), timestamp: 0 }
+  /** Like {@link add}, for a message from the remote system. Its topic may be invalid, and it may have any size. A `timestamp` of 0 means now. */
+  addInbound(
+    inbound: InboundMessage,
+    cause: string,
+    kind: 'inbound' | 'unconverted',
+    timestamp: number,
+  ): Promise<void> {
+    const message = { ...inbound, publisher: connectorClientId(this.#options.connector.name), timestamp }
     const letter = { cause, kind }
     if (cutToFit(message.topic) !== message.topic) {
       message.topic = message.topic.slice(0, CUT_TOPIC_LENGTH).toWellFormed()

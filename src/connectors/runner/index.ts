@@ -9,6 +9,7 @@ import {
   type ConnectorDriver,
   type ConnectorQueues,
   type InboundMessage,
+  InboundRefusal,
   type PartitionQueue,
   type PartitionRunner,
   type PartitionStatus,
@@ -237,7 +238,9 @@ class Runner implements PartitionRunner {
       this.#status.current.received++
     } catch (error) {
       const isInvalid = error instanceof BrokerError && error.code === 'INVALID_ARGUMENT'
-      if (isInvalid && (await this.#ownership?.opened?.sender.rejectInbound(message, error.message, 'inbound'))) return
+      const timestamp = error instanceof InboundRefusal ? error.timestamp : 0
+      const sender = this.#ownership?.opened?.sender
+      if (isInvalid && (await sender?.rejectInbound(message, error.message, 'inbound', timestamp))) return
       lost(new BrokerError('UNAVAILABLE', `Cannot publish an inbound message: ${errorMessage(error)}`))
       throw error
     }

@@ -5,6 +5,7 @@
 
 import { Fifo } from '../../base/collections/fifo.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
+import { hlcToMs } from '../../base/time/hlc.ts'
 import { remainingExpirySeconds } from '../../model/message.ts'
 import {
   type InboundMessage,
@@ -29,10 +30,17 @@ import { Suspect } from './suspect.ts'
 const WINDOW_MESSAGES_MAX = 16_384
 const WINDOW_BYTES_MAX = 64 * 1024 * 1024
 
+/**
+ * How far the sender reads past a message that a {@link RejectionPause} holds, before that becomes a dead letter. Both are well
+ * below what a partition's queue hands out without an acknowledgement, so a held message never blocks the ones behind it.
+ */
+const LOOK_AHEAD_MESSAGES = 1_000
+const LOOK_AHEAD_BYTES = 4 * 1024 * 1024
+
 /** A message that fails alone is only retried for this many times `retry.delayMsMax`, before probes are sent. */
 const GRACE_DELAYS = 3
 
-const PAUSE_REMEDY = 'The messages stay queued. Repair that system, or set deadLetterPause: false if they are at fault'
+const PAUSE_REMEDY = 'Repair that system, and retry the dead letters'
 
 export interface SenderListener {
   /** Called when the connector's remote system has responded to a batch of messages. */
@@ -49,6 +57,9 @@ interface Entry {
   outbound: OutboundMessage
   /** True once the message is delivered, expired or stored as a dead letter. */
   isDone: boolean
+  /** The number and the size of the messages that were read before this one. */
+  readonly index: number
+  readonly offsetBytes: number
 }
 
 interface Batch {
@@ -76,6 +87,8 @@ export class Sender {
   /** The messages that were read from the connector's queue and not yet acknowledged, in queue order. */
   readonly #window = new Fifo<Entry>()
   #windowBytes = 0
+  #readMessages = 0
+  #readBytes = 0
   /**
    * Batches waiting to be sent. Two batches are never combined, because a resent batch must keep the idempotency key by
    * which the receiver detects duplicates.
@@ -86,8 +99,8 @@ export class Sender {
   /** The probe to send first on the next connection. */
   #probe: Entry | null = null
   /**
-   * The probes that the remote system has accepted. One is sent again only if an earlier message of its topic is
-   * delivered after it, so that the newest message of a topic still arrives last.
+   * The accepted probes, and the accepted messages that overtook held ones. One is sent again only if an earlier message of
+   * its topic is delivered after it, so that the newest message of a topic still arrives last.
    */
   readonly #sentAhead = new Set<Entry>()
   #connection: RemoteConnection | null = null
@@ -162,8 +175,13 @@ export class Sender {
   }
 
   /** Makes a message from the remote system a dead letter. Returns false if this sender was closed meanwhile. */
-  async rejectInbound(message: InboundMessage, reason: string, kind: 'inbound' | 'unconverted'): Promise<boolean> {
-    await this.#deadLetters.addInbound(message, reason, kind)
+  async rejectInbound(
+    message: InboundMessage,
+    reason: string,
+    kind: 'inbound' | 'unconverted',
+    timestamp = 0,
+  ): Promise<boolean> {
+    await this.#deadLetters.addInbound(message, reason, kind, timestamp)
     return !this.#isClosed
   }
 
@@ -215,13 +233,16 @@ export class Sender {
       const { limits } = connection
       if (this.#inFlight.length >= limits.batchesMax) return
       const isIdle = this.#inFlight.length === 0
-      const trial = this.#pause.takeTrial(isIdle)
-      if (trial !== null) this.#unsent.unshift([trial])
-      if (!this.#pause.allowsBatch(isIdle)) return
+      if (isIdle) this.#queueResends()
+      // The responses decide which of the messages that were sent ahead must be repeated.
+      else if (this.#sentAhead.size > 0) return
+      const publishedMs = hlcToMs(this.#unsent[0]?.[0]?.outbound.message.timestamp ?? 0)
+      if (!this.#pause.admitBatch(isIdle, publishedMs)) return
       const sizeMax = Math.min(limits.messagesMax, this.#batchSize.messagesMax)
       const messagesMax = Math.min(sizeMax, this.#messageRate.burst, WINDOW_MESSAGES_MAX)
       const bytesMax = Math.min(limits.bytesMax, this.#byteRate.burst, WINDOW_BYTES_MAX)
       if (this.#unsent.length === 0) {
+        this.#rejectBlocking()
         void this.#read(messagesMax, bytesMax)
         return
       }
@@ -229,6 +250,31 @@ export class Sender {
       if (entries.length > 0) void this.#send(connection, entries, false)
     }
   }
+
+  #queueResends(): void {
+    const resends = this.#pause.takeResends()
+    if (resends === null) return
+    const { held, ahead } = resends
+    for (const entry of ahead) {
+      renew(entry)
+      this.#sentAhead.add(entry)
+    }
+    if (ahead.length > 0) this.#unsent.unshift(ahead)
+    this.#unsent.unshift(held)
+  }
+
+  /** Makes dead letters of the held messages that are beyond the look-ahead. */
+  #rejectBlocking(): void {
+    for (;;) {
+      const refused = this.#pause.takeBlocking(this.#isBlocking)
+      if (refused === null) return
+      this.#reject(refused.entry, refused.rejection)
+      if (!this.#wasPaused) this.#reportProgress()
+    }
+  }
+
+  readonly #isBlocking = ({ index, offsetBytes }: Entry): boolean =>
+    this.#readMessages - index > LOOK_AHEAD_MESSAGES || this.#readBytes - offsetBytes > LOOK_AHEAD_BYTES
 
   async #read(messagesMax: number, bytesMax: number): Promise<void> {
     if (this.#isReading || this.#window.length >= WINDOW_MESSAGES_MAX || this.#windowBytes >= WINDOW_BYTES_MAX) return
@@ -241,8 +287,12 @@ export class Sender {
       return
     }
     this.#isReading = false
-    const entries = messages.map((outbound): Entry => ({ outbound, isDone: false }))
-    for (const entry of entries) {
+    const entries: Entry[] = []
+    for (const outbound of messages) {
+      const entry = { outbound, isDone: false, index: this.#readMessages++, offsetBytes: this.#readBytes }
+      const { topic, payload, properties } = outbound.message
+      this.#readBytes += topic.length + payload.length + properties.length
+      entries.push(entry)
       this.#window.push(entry)
       this.#windowBytes += bytesOf(entry)
     }
@@ -284,10 +334,6 @@ export class Sender {
     entry.isDone = true
     this.#options.status.current.sent++
     this.#queue.reportSent?.(entry.outbound.message)
-    if (!this.#pause.awaitsSuccess) return
-    const { held, hasRecovered } = this.#pause.accepted(entry)
-    if (!hasRecovered) for (const each of held) this.#reject(each.entry, each.rejection)
-    else if (held.length > 0) this.#unsent.unshift(held.map((each) => each.entry))
   }
 
   /** Removes the expired messages from a batch, and those at its start that were delivered as probes. */
@@ -339,7 +385,8 @@ export class Sender {
       const entry = entries[i]!
       const result = results![i] as SendResult
       if (result === null) {
-        this.#markSent(entry)
+        const isAhead = this.#pause.awaitsSuccess && this.#pause.accepted(entry)
+        if (!isAhead) this.#markSent(entry)
         if (this.#sentAhead.size > 0) this.#resendProbesOf(entry.outbound.message.topic)
       } else if (result === 'deferred') {
         deferred.push(entry)
@@ -373,8 +420,7 @@ export class Sender {
   }
 
   #refuse(entry: Entry, rejection: Rejection, sentAtMs: number): void {
-    // A driver may remember the outcome of the old object.
-    entry.outbound = { ...entry.outbound }
+    renew(entry)
     if (this.#pause.refused({ entry, rejection }, sentAtMs)) return this.#reject(entry, rejection)
     if (!this.#pause.isPaused) return
     const problem = `Paused, because the external system rejects every message: ${rejection.rejected}. ${PAUSE_REMEDY}`
@@ -416,6 +462,11 @@ export class Sender {
       this.#listener.sendFailed(new BrokerError('TIMEOUT', problem))
     })
   }
+}
+
+/** Prepares a message to be offered anew. A driver may remember the outcome of the old object. */
+function renew(entry: Entry): void {
+  entry.outbound = { ...entry.outbound }
 }
 
 function isExpired(entry: Entry, nowMs: number): boolean {

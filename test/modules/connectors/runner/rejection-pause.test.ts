@@ -21,7 +21,7 @@ function rig(options: object = {}, seed = 1) {
     batch?.resolve(
       batch.messages.map(({ id, message }): SendResult => {
         target.offered++
-        if (target.isDown || String(message.payload) === 'bad') return REFUSAL
+        if (target.isDown || String(message.payload.subarray(0, 3)) === 'bad') return REFUSAL
         target.accepted.push(Number(id))
         return null
       }),
@@ -35,7 +35,7 @@ function rig(options: object = {}, seed = 1) {
     }
   }
   const add = (payloads: string[], rest: Partial<Message> = {}): void =>
-    queues.add(...payloads.map((payload) => messageOf('t', payload, rest)))
+    queues.add(...payloads.map((payload) => messageOf('t', payload, { timestamp: clock.now() * 1_024, ...rest })))
   const dead = (): number[] => queues.deadLetters.map(({ id }) => Number(id))
   return { clock, queues, driver, random, runner, target, respond, run, add, dead }
 }
@@ -74,7 +74,7 @@ test('bad messages among good ones become dead letters without any delay', async
   const { queues, runner, target, run, add, dead } = rig()
   add(['bad', 'bad', 'bad', 'a', 'bad', 'bad', 'b'])
   await run(0)
-  expect([dead(), target.accepted, target.offered, queues.acknowledged]).toEqual([[1, 2, 3, 5, 6], [4, 7], 7, 7])
+  expect([dead().sort(), target.accepted, target.offered, queues.acknowledged]).toEqual([[1, 2, 3, 5, 6], [4, 7], 9, 7])
   expect(runner.status().state).toBe('connected')
 })
 
@@ -83,9 +83,38 @@ test('a success during the pause makes the held messages dead letters', async ()
   add(['bad', 'bad', 'bad'])
   await run(20_000)
   add(['a'])
-  await run(11_000)
+  await run(1_000)
   expect([dead(), target.accepted, runner.status().state]).toEqual([[1, 2, 3], [4], 'connected'])
 })
+
+test.each([
+  [2_500, 3, 1_500],
+  [20, 1_000_000, 16],
+])('a good message behind %i bad ones of %i bytes is not delayed', async (count, bytes, beyondLookAhead) => {
+  const { queues, driver, runner, target, run, add, dead } = rig()
+  driver.limits = { messagesMax: 100, bytesMax: 1_000_000, batchesMax: 1 }
+  add(Array(count).fill('bad'.padEnd(bytes)))
+  await run(0)
+  expect([target.offered, queues.acknowledged, runner.status().state]).toEqual([count, beyondLookAhead, 'retrying'])
+  await run(250)
+  add(['a'])
+  await run(1_000)
+  expect([dead(), target.accepted, queues.acknowledged]).toEqual([from(1, count), [count + 1], count + 1])
+})
+
+test.each([1, 3])(
+  'a recovery within a round costs no further dead letter: %i batches in flight',
+  async (batchesMax) => {
+    const { driver, target, respond, run, add, dead } = rig()
+    driver.limits = { messagesMax: 1, bytesMax: 1_000, batchesMax }
+    target.isDown = true
+    add(Array(100).fill('a'))
+    for (await settle(); target.offered < 30; await settle()) respond()
+    target.isDown = false
+    await run(0)
+    expect([dead(), target.accepted]).toEqual([[1], [...from(31, 30 + batchesMax), ...from(2, 100)]])
+  },
+)
 
 test('held messages expire', async () => {
   const { clock, queues, runner, run, add, dead } = rig()
@@ -124,7 +153,9 @@ test.each(seeds(60, 10))('under random outages, each message is delivered or sto
   add(['a'])
   await run(300_000, 1_000)
   expect([queues.acknowledged, runner.status().state]).toEqual([queues.messages.length, 'connected'])
-  if (!hasFaults) expect(target.accepted).toEqual([...new Set(target.accepted)].sort((a, b) => a - b))
+  // A message that has overtaken held ones is repeated after them, unless it is then rejected.
+  const lastArrivals = target.accepted.filter((id, i) => target.accepted.lastIndexOf(id) === i && !dead().includes(id))
+  if (!hasFaults) expect(lastArrivals).toEqual(lastArrivals.toSorted((a, b) => a - b))
   await runner.stop()
   expect(clock.pending).toBe(0)
 })
