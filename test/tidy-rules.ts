@@ -46,6 +46,7 @@ const SHARED_WITH_CONSOLE = [
   ...['exact-json', 'fields', 'json', 'numbers', 'tokens'].map((name) => `src/model/payload/${name}.ts`),
   'src/services/users/secrets-csv.ts',
   'src/model/connector-health.ts',
+  'src/model/largest-backlogs.ts',
   'src/model/stray-characters.ts',
   'src/events/describe.ts',
   'src/model/rule-effects.ts',

@@ -2,6 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { Result } from '../../api-client/client.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { Health } from '../../cluster/health.ts'
+import { type LargeBacklog, largestBacklogs } from '../../model/largest-backlogs.ts'
 import { isAlive } from '../../node/data-dir/lock.ts'
 import {
   type ConnectorProblem,
@@ -82,6 +83,8 @@ interface Status {
   queueProblems?: Problems | undefined
   /** Likewise, the connectors that are down. */
   connectorProblems?: ConnectorProblem[] | undefined
+  /** The largest among the queues and the backlogs of connectors. */
+  largest?: LargeBacklog[]
   /** Likewise, the tenants that are at a quota on stored messages. */
   quotaProblems?: QuotaProblems | undefined
   /** Likewise, the time until disk space is short. */
@@ -126,14 +129,21 @@ async function fetchDetails(target: Target): Promise<Pick<Status, 'details' | 'd
 /** Leaves out a list whose request fails, as it does on a node of an earlier release. */
 async function fetchProblems(
   target: Target,
-): Promise<Pick<Status, 'queueProblems' | 'connectorProblems' | 'quotaProblems' | 'space'>> {
+): Promise<Pick<Status, 'queueProblems' | 'connectorProblems' | 'largest' | 'quotaProblems' | 'space'>> {
   const [queueProblems, connectors, quotaProblems, space] = await Promise.all([
     apiRequestTo(target, 'GET /queue-problems', { to: 'list queues', msMax: HTTP_MS_MAX }).catch(() => undefined),
     apiRequestTo(target, 'GET /connectors', { to: 'list connectors', msMax: HTTP_MS_MAX }).catch(() => undefined),
     apiRequestTo(target, 'GET /quota-problems', { to: 'list quotas', msMax: HTTP_MS_MAX }).catch(() => undefined),
     apiRequestTo(target, 'GET /space', { to: 'show disk space', msMax: HTTP_MS_MAX }).catch(() => undefined),
   ])
-  return { queueProblems, connectorProblems: connectors && connectorProblems(connectors), quotaProblems, space }
+  const largest = largestBacklogs(queueProblems?.largest ?? [], connectors?.connectors ?? [])
+  return {
+    queueProblems,
+    connectorProblems: connectors && connectorProblems(connectors),
+    ...(largest.length > 0 && { largest }),
+    quotaProblems,
+    space,
+  }
 }
 
 function formatStatus(found: Status): string {
@@ -142,7 +152,7 @@ function formatStatus(found: Status): string {
   const state = degraded ? 'ready (degraded)' : ready ? 'ready' : 'not ready'
   const missing = detailsError === undefined ? '' : `  ${formatLine(detailsError)}`
   const queues = queueProblems === undefined ? '' : formatProblems(queueProblems, '  queue      ')
-  const largest = formatLargest(queueProblems?.largest ?? [], '  largest    ')
+  const largest = formatLargest(found.largest ?? [], '  largest    ')
   const connectors = formatConnectorProblems(found.connectorProblems ?? [], '  connector  ')
   const space = found.space === undefined ? '' : formatSpace(found.space, '  space      ')
   const quotas = quotaProblems === undefined ? '' : formatQuotaProblems(quotaProblems, '  quota      ')

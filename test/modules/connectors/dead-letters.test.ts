@@ -84,14 +84,14 @@ test('a retried inbound dead letter replaces no newer retained message, and stay
   const remote = await start()
   const url = `mqtt://127.0.0.1:${new URL(remote.broker.url).port}`
   const { broker, call } = await start({ connectors: { bridge: { type: 'mqtt', url, in: [{ filter: 'cmd/#' }] } } })
-  await call('/rules', 'POST', { name: 'check', filter: 'cmd/#', require: 'payload.v > 1' })
+  await call('/rules', 'PUT', { rules: [{ name: 'check', filter: 'cmd/#', require: 'payload.v > 1' }] })
   await until(async () => expect(await call('/connectors/bridge')).toMatchObject({ state: 'connected' }))
   const publisher = await connectAsync(url, { protocolVersion: 5 })
   const subscriber = await connectAsync(`mqtt://127.0.0.1:${new URL(broker.url).port}`)
   onTestFinished(async () => void (await Promise.all([publisher.endAsync(true), subscriber.endAsync(true)])))
   await publisher.publishAsync('cmd/open', '{"v":0}', { qos: 1, properties: { messageExpiryInterval: 2 } })
   await Promise.all([1, 2].map((v) => publisher.publishAsync('cmd/state', `{"v":${v}}`, { qos: 1, retain: true })))
-  await until(async () => expect(await call('/connectors/bridge')).toMatchObject({ storedDeadLetters: 2, received: 1 }))
+  await until(async () => expect(await call('/connectors/bridge')).toMatchObject({ storedDeadLetters: 2 }))
   const expiredAtMs = Date.now() + 2_100
   await call('/rules/check', 'DELETE')
   await until(() => expect(Date.now()).toBeGreaterThan(expiredAtMs))

@@ -4,16 +4,26 @@ import { call, useLoad } from '../../api/index.ts'
 import { plural } from '../../format.ts'
 import { href } from '../../router.ts'
 import { Notice, Text } from '../../ui/index.ts'
-import { State } from './status.tsx'
+import { type Connector, State } from './status.tsx'
 
 const EVERY_MS = 10_000
 const LISTED_MAX = 5
 
-/** Names the connectors that are down, of one tenant or of all if `tenant` is null. */
-export function ConnectorProblems({ tenant }: { tenant: string | null }): VNode | null {
+/** Loads the connectors of one tenant, or of all if `tenant` is null. */
+export function useConnectors(tenant: string | null): readonly Connector[] {
   const load = (signal: AbortSignal) => call('GET /connectors', { scope: tenant }, signal)
-  const { data } = useLoad(JSON.stringify(['connector-problems', tenant]), load, { everyMs: EVERY_MS })
-  const down = data?.connectors.filter(isConnectorDown) ?? []
+  return useLoad(JSON.stringify(['connector-problems', tenant]), load, { everyMs: EVERY_MS }).data?.connectors ?? []
+}
+
+/** Names the connectors that are down. */
+export function ConnectorProblems({
+  connectors,
+  withTenant,
+}: {
+  connectors: readonly Connector[]
+  withTenant: boolean
+}): VNode | null {
+  const down = connectors.filter(isConnectorDown)
   if (down.length === 0) return null
   return (
     <Notice tone="warn" title="Connectors are not delivering.">
@@ -22,7 +32,7 @@ export function ConnectorProblems({ tenant }: { tenant: string | null }): VNode 
           <a href={href(['connectors', name], { tenant: owner })}>
             <Text mono value={name} />
           </a>{' '}
-          {tenant === null && <Text value={`of ${owner}`} />} <State state={state} />{' '}
+          {withTenant && <Text value={`of ${owner}`} />} <State state={state} />{' '}
           {backlog !== null && `${plural(backlog.messages, 'message')} queued`}
         </p>
       ))}

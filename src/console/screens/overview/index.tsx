@@ -5,7 +5,7 @@ import { href, useQueryParam } from '../../router.ts'
 import { Chart } from '../../ui/chart.tsx'
 import { Card, Loaded, Page, Segmented, SilentNodes, Stat, TenantPicker, Text } from '../../ui/index.ts'
 import { HealthBanner, type Overview } from '../cluster/health.tsx'
-import { ConnectorProblems } from '../connectors/problems.tsx'
+import { ConnectorProblems, useConnectors } from '../connectors/problems.tsx'
 import { LargestQueues, QueueProblems, useQueueProblems } from '../queues/problems.tsx'
 import { SpaceNotice } from '../queues/space.tsx'
 import { Fleets, largestFirst } from './fleets.tsx'
@@ -37,6 +37,7 @@ export function OverviewScreen(): VNode {
   })
   const history = useHistory(tenant)
   const queues = useQueueProblems(tenant)
+  const connectors = useConnectors(tenant)
   const fleets = tenant === null ? tenants.data && largestFirst(tenants.data) : [tenant]
   const actions = (
     <>
@@ -58,13 +59,13 @@ export function OverviewScreen(): VNode {
         </Loaded>
       )}
       <QueueProblems data={queues} withTenant={tenant === null} />
-      <ConnectorProblems tenant={tenant} />
+      <ConnectorProblems connectors={connectors} withTenant={tenant === null} />
       {fleets && <Fleets key={tenant} tenants={fleets} />}
       <Loaded resource={overview.error !== null && history.data ? { ...history, error: null } : history}>
         {(data) => <Traffic history={lastSeconds(data, SPANS[span] ?? HOUR_SECONDS)} tenant={tenant} />}
       </Loaded>
       <SpaceNotice tenant={tenant} />
-      <LargestQueues data={queues} withTenant={tenant === null} />
+      <LargestQueues data={queues} connectors={connectors} withTenant={tenant === null} />
       {overview.data && history.data && (
         <LateStarts overview={overview.data} history={lastSeconds(history.data, SPANS[span] ?? HOUR_SECONDS)} />
       )}

@@ -15,7 +15,7 @@ import {
   Table,
   Text,
 } from '../../ui/index.ts'
-import { ConnectorProblems } from '../connectors/problems.tsx'
+import { ConnectorProblems, useConnectors } from '../connectors/problems.tsx'
 import { useDeclaring } from '../groups/declaring.tsx'
 import { Fill, formatExpiry, formatOldest, formatSize, type Queue } from './common.tsx'
 import { ProblemBadges, QueueProblems, useQueueProblems } from './problems.tsx'
@@ -49,7 +49,11 @@ const COLUMNS: Column<Queue>[] = [
     cell: ({ consumers }) =>
       consumers === 0 ? <Badge>Offline</Badge> : <Badge tone="ok">{`${formatCount(consumers)} online`}</Badge>,
   },
-  { header: 'Messages', kind: 'number', cell: ({ messages }) => formatCount(messages) },
+  {
+    header: 'Messages',
+    kind: 'number',
+    cell: ({ kind, messages, deadLetters }) => formatCount(kind === 'dead-letters' ? deadLetters : messages),
+  },
   { header: 'Size', kind: 'number', wide: true, cell: formatSize },
   { header: 'Limit', wide: true, cell: (queue) => <Fill queue={queue} /> },
   { header: 'Oldest', kind: 'number', wide: true, cell: formatOldest },
@@ -79,6 +83,7 @@ function QueueList({ kind }: { kind: Queue['kind'] | undefined }): VNode {
   const [sort] = SORTS.find(([each]) => each === query.sort) ?? SORTS[0]
   const list = usePoll('GET /tenants/{tenant}/queues', { params: { tenant }, query: { kind, sort } }, { keep: true })
   const problems = useQueueProblems(tenant)
+  const connectors = useConnectors(tenant)
   const empty = (
     <Empty icon="ok" title="No queue is behind">
       Shared groups appear here, and so do persistent sessions while messages wait for them.
@@ -89,7 +94,7 @@ function QueueList({ kind }: { kind: Queue['kind'] | undefined }): VNode {
       {list.data?.indexing && <Notice>A node is still indexing its queues, so some may be missing.</Notice>}
       <SpaceNotice tenant={tenant} />
       <QueueProblems data={problems} withTenant={false} />
-      <ConnectorProblems tenant={tenant} />
+      <ConnectorProblems connectors={connectors} withTenant={false} />
       <Card flush>
         <div class="toolbar">
           <Select

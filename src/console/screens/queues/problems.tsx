@@ -1,10 +1,11 @@
 /** Shows the queues that need an operator. */
 import type { VNode } from 'preact'
+import { type LargeBacklog, largestBacklogs, type SizedConnector } from '../../../model/largest-backlogs.ts'
 import { call, type Result, useLoad } from '../../api/index.ts'
-import { formatCount, formatDuration, plural } from '../../format.ts'
+import { formatBytes, formatCount, formatDuration, plural } from '../../format.ts'
 import { href } from '../../router.ts'
 import { Badge, Card, type Column, Notice, Table, Text, Time } from '../../ui/index.ts'
-import { formatSize, type Queue } from './common.tsx'
+import type { Queue } from './common.tsx'
 
 const EVERY_MS = 10_000
 const LISTED_MAX = 5
@@ -83,7 +84,6 @@ export function ProblemNotices({ queue }: { queue: Queue }): VNode {
 }
 
 type Problems = Result<'GET /queue-problems'>
-type TenantQueue = Problems['queues'][number]
 
 /** Loads the problems of one tenant's queues, or of all if `tenant` is null. */
 export function useQueueProblems(tenant: string | null): Problems | undefined {
@@ -91,13 +91,22 @@ export function useQueueProblems(tenant: string | null): Problems | undefined {
   return useLoad(JSON.stringify(['queue-problems', tenant]), load, { everyMs: EVERY_MS }).data ?? undefined
 }
 
-function QueueLink({ queue, withTenant }: { queue: TenantQueue; withTenant: boolean }): VNode {
+function QueueLink({
+  queue,
+  withTenant,
+}: {
+  queue: Pick<LargeBacklog, 'tenant' | 'kind' | 'name'>
+  withTenant: boolean
+}): VNode {
+  const { tenant, kind, name } = queue
+  const isConnector = kind === 'connector'
   return (
     <>
-      <a href={href(['queues', queue.name], { kind: queue.kind, tenant: queue.tenant })}>
-        <Text mono value={queue.name} />
+      <a href={isConnector ? href(['connectors', name], { tenant }) : href(['queues', name], { kind, tenant })}>
+        {isConnector && 'Connector '}
+        <Text mono value={name} />
       </a>{' '}
-      {withTenant && <Text value={`of ${queue.tenant}`} />}
+      {withTenant && <Text value={`of ${tenant}`} />}
     </>
   )
 }
@@ -121,16 +130,21 @@ export function QueueProblems({ data, withTenant }: ProblemsProps): VNode | null
   )
 }
 
-export function LargestQueues({ data, withTenant }: ProblemsProps): VNode | null {
-  if (!data?.largest.length) return null
-  const columns: Column<TenantQueue>[] = [
+export function LargestQueues({
+  data,
+  connectors,
+  withTenant,
+}: ProblemsProps & { connectors: readonly SizedConnector[] }): VNode | null {
+  const largest = largestBacklogs(data?.largest ?? [], connectors)
+  if (largest.length === 0) return null
+  const columns: Column<LargeBacklog>[] = [
     { header: 'Queue', cell: (queue) => <QueueLink queue={queue} withTenant={withTenant} /> },
-    { header: 'Size', kind: 'number', cell: formatSize },
+    { header: 'Size', kind: 'number', cell: ({ bytes }) => formatBytes(bytes) },
     {
       header: 'Messages',
       kind: 'number',
       wide: true,
-      cell: ({ messages, deadLetters }) => formatCount(messages + deadLetters),
+      cell: ({ messages }) => formatCount(messages),
     },
     {
       header: 'Offline for',
@@ -143,7 +157,7 @@ export function LargestQueues({ data, withTenant }: ProblemsProps): VNode | null
     <Card flush title="Largest queues">
       <Table
         label="Largest queues"
-        rows={data.largest}
+        rows={largest}
         rowKey={(row) => `${row.tenant} ${row.kind} ${row.name}`}
         columns={columns}
         empty={null}

@@ -27,6 +27,8 @@ export interface DeadLetterCommands {
   help: { tenant: string; name?: string }
   /** A name for the examples. */
   example?: string
+  /** Throws if the owner does not exist. It is for an owner whose dead letters outlast it, and is called if there are none. */
+  checkOwner?(flags: TenantFlags, params: Target['params']): Promise<unknown>
 }
 
 /** The dead letters that a command names. */
@@ -71,7 +73,7 @@ export function addDeadLetters(feature: AnyCommand, finish: Finish, options: Dea
     .option('--limit <n>', 'maximum number of dead letters, up to 1000', integerBetween(1, 1000), 20)
     .option('--after <sequence>', 'start after this dead letter', integerFrom(0))
     .option('--no-payload', 'omit the payloads, which need the role publish')
-  listing.action(async () => finish(await list(targetOf(listing, listing.opts()), listing.opts())))
+  listing.action(async () => finish(await list(targetOf(listing, listing.opts()), listing.opts(), options)))
   const retrying = addEdit('retry', 'Retry dead letters.')
   retrying.action(async () => finish(await retry(targetOf(retrying, retrying.opts()), retrying.opts())))
   const deleting = addEdit('delete', 'Delete dead letters. Asks for confirmation with --all.').option(...YES)
@@ -90,12 +92,13 @@ function fetchPage({ path, params }: Target, flags: ListFlags): Promise<DeadLett
   return apiRequest(flags, `GET ${path}`, { to: 'list dead letters', params, query })
 }
 
-async function list(target: Target, flags: ListFlags): Promise<number> {
+async function list(target: Target, flags: ListFlags, { checkOwner }: DeadLetterCommands): Promise<number> {
   const page = await fetchPage(target, flags).catch((error: unknown) => {
     if (error instanceof CommandError && error.message.startsWith('Cannot show payloads'))
       error.message += '. Add --no-payload'
     throw error
   })
+  if (page.total === 0) await checkOwner?.(flags, target.params)
   return show(flags, page, () => formatDeadLetters(page, Date.now()))
 }
 

@@ -1,4 +1,5 @@
 import type { MetricSink } from '../../../base/metrics.ts'
+import { counted } from '../../../base/text/phrases.ts'
 import { type Clock, sleep } from '../../../base/time/clock.ts'
 import type { Notice } from '../../../rpc/generated/doctor.ts'
 import type { Match, Observation } from './conditions.ts'
@@ -75,5 +76,7 @@ function textOf(template: string, { labels, value, periodMs = 0 }: Match): strin
     period: `in the last ${minutes < 120 ? `${minutes} min` : `${Math.ceil(minutes / 60)} h`}`,
     ...labels,
   }
-  return template.replaceAll(/\{(\w+)\}/g, (placeholder, name: string) => fields[name] ?? placeholder)
+  return template.replaceAll(/\{(\w+)(?::([\w ]+))?\}/g, (placeholder, name: string, noun?: string) =>
+    noun === undefined ? (fields[name] ?? placeholder) : counted(Math.round(value), noun),
+  )
 }

@@ -21,7 +21,7 @@ export interface AlertRule {
   part: string
   isCritical?: true
   when: Condition
-  /** It may contain the names of labels in braces, and `{value}`, `{percent}` and `{period}`. */
+  /** It may contain the names of labels in braces, and `{value}`, `{percent}` and `{period}`. `{value:noun}` adds the noun in its right number. */
   message: string
 }
 
@@ -126,7 +126,7 @@ export const ALERT_RULES: Record<string, AlertRule> = {
     part: 'messages',
     when: rate('messages_dropped_total', ({ labels, value }) => value > 1 && !EXPECTED_DROPS.test(labels.reason!)),
     message:
-      'Tenant {tenant} drops {value} messages per second ({reason}): the message.dropped events name the clients and topics',
+      'Tenant {tenant} drops {value:message} per second ({reason}): the message.dropped events name the clients and topics',
   },
   FlockmqQueueFilling: {
     part: 'queues',
@@ -139,7 +139,7 @@ export const ALERT_RULES: Record<string, AlertRule> = {
     isCritical: true,
     when: events('messages_dropped_total', ({ labels }) => labels.reason === 'queue-full'),
     message:
-      'Full queues of tenant {tenant} dropped {value} messages {period}: `flockmq queues --sort dropped` names them',
+      'Full queues of tenant {tenant} dropped {value:message} {period}: `flockmq queues --sort dropped` names them',
   },
   FlockmqQueueRefusing: {
     part: 'queues',
@@ -179,26 +179,26 @@ export const ALERT_RULES: Record<string, AlertRule> = {
     part: 'queues',
     when: gauge('queue_expiring_messages'),
     message:
-      'Session {queue} of tenant {tenant} is offline and will soon expire, with {value} queued messages: start its client. `flockmq queues show` has the time that is left',
+      'Session {queue} of tenant {tenant} is offline and will soon expire, with {value:queued message}: start its client. `flockmq queues show` has the time that is left',
   },
   FlockmqGroupEnded: {
     part: 'queues',
     isCritical: true,
     when: gauge('queue_abandoned_messages'),
     message:
-      'Group {queue} of tenant {tenant} ended and lost {value} queued messages: declare it with `flockmq groups create`',
+      'Group {queue} of tenant {tenant} ended and lost {value:queued message}: declare it with `flockmq groups create`',
   },
   FlockmqGroupDeadLetters: {
     part: 'queues',
     when: gauge('queue_dead_letters', ({ labels, value }) => labels.kind === 'group' && value > 0),
     message:
-      'Group {queue} of tenant {tenant} has {value} dead letters: retry or delete them with `flockmq groups dead-letters`',
+      'Group {queue} of tenant {tenant} has {value:dead letter}: retry or delete them with `flockmq groups dead-letters`',
   },
   FlockmqDeadLetters: {
     part: 'queues',
     when: gauge('queue_dead_letters', ({ labels, value }) => labels.kind !== 'group' && value > 0),
     message:
-      '{queue} of tenant {tenant} has {value} dead letters: `flockmq queues --tenant {tenant}` names the command that lists them',
+      '{queue} of tenant {tenant} has {value:dead letter}: `flockmq queues --tenant {tenant}` names the command that lists them',
   },
   FlockmqLoginsRefused: {
     part: 'logins',
@@ -220,7 +220,7 @@ export const ALERT_RULES: Record<string, AlertRule> = {
     part: 'connectors',
     when: gauge('connector_connected', ({ value }) => value === 0),
     message:
-      'Connector {connector} of tenant {tenant} is not connected: `flockmq connectors show {connector} --tenant {tenant}` has the last error',
+      'Connector {connector} of tenant {tenant} is not delivering: `flockmq connectors show {connector} --tenant {tenant}` has its state and its last error',
   },
   FlockmqConnectorStalled: {
     part: 'connectors',
@@ -246,18 +246,12 @@ export const ALERT_RULES: Record<string, AlertRule> = {
     message:
       'The backlog of connector {connector} of tenant {tenant} cannot be read: check the inbox ranges with `flockmq ranges`',
   },
-  FlockmqConnectorDeadLetters: {
-    part: 'connectors',
-    when: events('connector_dead_letters_total'),
-    message:
-      '{value} messages of connector {connector} of tenant {tenant} became dead letters {period}: list them with `flockmq connectors dead-letters`',
-  },
   FlockmqStreamNotRecording: {
     part: 'streams',
     isCritical: true,
     when: events('stream_failed_total'),
     message:
-      'Stream {stream} of tenant {tenant} failed to record {value} messages {period} ({reason}): raise streamBytesMax for a quota, or else check `flockmq ranges`',
+      'Stream {stream} of tenant {tenant} failed to record {value:message} {period} ({reason}): raise streamBytesMax for a quota, or else check `flockmq ranges`',
   },
   FlockmqStreamReaderMissed: {
     part: 'streams',

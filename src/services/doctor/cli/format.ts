@@ -1,12 +1,16 @@
 import { counted } from '../../../base/text/phrases.ts'
 import { formatLine } from '../../../cli/table.ts'
+import { largestBacklogs, type SizedConnector } from '../../../model/largest-backlogs.ts'
 import { formatLargest } from '../../queues/cli/problems.ts'
 import { formatSpace } from '../../space/cli/format.ts'
 import { type DoctorReport, type Finding, groupsOf, listed } from '../report.ts'
 
 const RELATED_MAX = 4
 
-export function formatReport({ findings, nodes, ports, largestQueues = [], space }: DoctorReport): string {
+export function formatReport(
+  { findings, nodes, ports, largestQueues = [], space }: DoctorReport,
+  connectors: readonly SizedConnector[] = [],
+): string {
   const unchecked = nodes.filter(({ state }) => state !== 'checked')
   const errors = findings.filter(({ severity }) => severity === 'error').length
   const found =
@@ -21,7 +25,9 @@ export function formatReport({ findings, nodes, ports, largestQueues = [], space
       (same) => `Not checked: ${listed(same.map(({ name }) => name))} (${same[0].state.replace('-', ' ')}).`,
     ),
   ]
-  const stored = formatLargest(largestQueues, 'Large queue: ') + (space ? formatSpace(space, 'Space: ') : '')
+  const stored =
+    formatLargest(largestBacklogs(largestQueues, connectors), 'Large queue: ') +
+    (space ? formatSpace(space, 'Space: ') : '')
   return lines.map((line) => formatLine(line)).join('') + stored
 }
 

@@ -11,6 +11,7 @@ import { show } from '../../../cli/output.ts'
 import { formatJson } from '../../../cli/table.ts'
 import { apiUrlOf, type Target } from '../../../cli/target.ts'
 import type { Health } from '../../../cluster/health.ts'
+import type { SizedConnector } from '../../../model/largest-backlogs.ts'
 import { type Bundle, withReducedUrls } from '../bundle.ts'
 import type { DoctorReport } from '../report.ts'
 import { EXAMINE_MS_MAX } from '../service.ts'
@@ -23,6 +24,7 @@ interface Examination {
   report: DoctorReport
   bundle?: Bundle
   isStopped?: boolean
+  connectors?: SizedConnector[] | undefined
 }
 
 const NO_ROUTE = 'it runs an older release, or its node.roles lacks "api"'
@@ -30,8 +32,8 @@ const NO_ROUTE = 'it runs an older release, or its node.roles lacks "api"'
 export async function doctor(flags: DoctorFlags): Promise<number> {
   const path = flags.bundle
   if (path !== undefined && existsSync(path)) throw usageError(`"${path}" already exists: name a new file for --bundle`)
-  const { report, bundle, isStopped } = await examine(flags)
-  show(flags, report, formatReport)
+  const { report, bundle, isStopped, connectors } = await examine(flags)
+  show(flags, report, () => formatReport(report, connectors))
   if (path !== undefined) save(path, bundle!)
   if (isStopped) return EXIT.notRunning
   return report.findings.some(({ severity }) => severity === 'error') ? EXIT.notReady : EXIT.ok
@@ -53,7 +55,12 @@ async function examine(flags: DoctorFlags): Promise<Examination> {
   const health = target.pid === null ? null : await getReadiness(target, true).catch(errorMessage)
   if (typeof health === 'string') return await locally(`${target.api} is unreachable: ${health}`)
   try {
-    return await request(target, flags)
+    const examination = await request(target, flags)
+    // The report has a finding for whatever makes this request fail.
+    const listed = await apiRequestTo(target, 'GET /connectors', { to: 'list connectors', msMax: HTTP_MS_MAX }).catch(
+      () => undefined,
+    )
+    return { ...examination, connectors: listed?.connectors }
   } catch (error) {
     if (((error as Error).cause as Partial<Problem> | undefined)?.status !== 404) throw error
     if (target.pid !== null) return await locally(NO_ROUTE, health)

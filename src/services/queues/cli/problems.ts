@@ -3,6 +3,7 @@ import type { Result } from '../../../api-client/client.ts'
 import { counted } from '../../../base/text/phrases.ts'
 import { formatAge, formatBytes, formatLine } from '../../../cli/table.ts'
 import { parseDeadLetterQueueName } from '../../../model/dead-letter-inbox.ts'
+import type { LargeBacklog } from '../../../model/largest-backlogs.ts'
 import { spaceRemedy } from '../../../model/space-ceiling.ts'
 import { markStray } from '../../../model/stray-characters.ts'
 
@@ -54,16 +55,21 @@ function describeCeiling(queue: Queue, tenant: string): string {
   return `refusing publishers, because disk space is short: ${spaceRemedy(tenant, queue)}`
 }
 
-function describeGrowth(queue: Queue): string {
-  return `growing, with ${describeSize(queue)}: start its client, or end the session with \`flockmq sessions end\``
+function describeGrowth({ bytes, messages, offlineSeconds }: Queue): string {
+  const size = { bytes: bytes!, messages, offlineSeconds }
+  return `growing, with ${describeSize(size)}: start its client, or end the session with \`flockmq sessions end\``
 }
 
 function describeExpiry({ expiresInSeconds, messages }: Queue): string {
   return `its session expires in ${formatAge(expiresInSeconds! * 1_000)}, which discards ${counted(messages, 'message')}: start its client`
 }
 
-function describeSize({ bytes, messages, deadLetters, deadLetterBytes, offlineSeconds }: Queue): string {
-  const size = `${formatBytes(bytes! + deadLetterBytes!)} in ${counted(messages + deadLetters, 'message')}`
+function describeSize({
+  bytes,
+  messages,
+  offlineSeconds,
+}: Pick<LargeBacklog, 'bytes' | 'messages' | 'offlineSeconds'>): string {
+  const size = `${formatBytes(bytes)} in ${counted(messages, 'message')}`
   return offlineSeconds === null ? size : `${size}, offline for ${formatAge(offlineSeconds * 1_000)}`
 }
 
@@ -110,9 +116,12 @@ export function formatDeadLetterCount(count: number): string {
 }
 
 /** Returns one line for each of the largest queues, which starts with `prefix`. */
-export function formatLargest(largest: Problems['largest'], prefix: string): string {
+export function formatLargest(largest: readonly LargeBacklog[], prefix: string): string {
   return largest
-    .map((queue) => prefix + formatLine(`${markStray(queue.name)} of tenant ${queue.tenant}: ${describeSize(queue)}`))
+    .map((backlog) => {
+      const name = `${backlog.kind === 'connector' ? 'connector ' : ''}${markStray(backlog.name)}`
+      return prefix + formatLine(`${name} of tenant ${backlog.tenant}: ${describeSize(backlog)}`)
+    })
     .join('')
 }
 

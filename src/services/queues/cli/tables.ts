@@ -20,7 +20,8 @@ const PREVIEW_CHARACTERS = 80
 export function formatQueues({ queues, more, indexing, silent }: QueueList, tenant: string): string {
   const numeric = ['CONSUMERS', 'MESSAGES', 'SIZE', 'LIMIT', 'FULL', 'OLDEST', 'IN/S', 'OUT/S', 'DROPPED', 'EXPIRES']
   const rows = queues.map((queue) => [
-    ...[markStray(queue.name), queue.kind, String(queue.consumers), String(queue.messages)],
+    ...[markStray(queue.name), queue.kind, String(queue.consumers)],
+    String(queue.kind === 'dead-letters' ? queue.deadLetters : queue.messages),
     formatNumber(queue.bytes, (bytes) => formatBytes(bytes + (queue.deadLetterBytes ?? 0))),
     ...[formatLimit(queue), formatFill(queue), formatOldest(queue)],
     ...[formatRate(queue.inPerSecond), formatRate(queue.outPerSecond), formatNumber(queue.dropped)],

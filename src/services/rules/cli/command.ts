@@ -31,6 +31,8 @@ export function addRules(program: Command, finish: Finish): void {
   })
   addDeadLetters(commands.list.parent!, finish, {
     path: '/tenants/{tenant}/rules/{name}/dead-letters',
+    checkOwner: (flags, params) =>
+      apiRequest(flags, 'GET /tenants/{tenant}/rules/{name}', { to: 'list dead letters', params }),
     noun: 'rule',
     what: 'the messages for which a rule has failed',
     help: { tenant: 'tenant of the rule', name: 'rule name' },

@@ -23,6 +23,7 @@ const SCENARIOS: { name: string; input_series: Input }[] = load('alerts.test.yml
 
 /** The alerts that need no rule, with what reports their fault. */
 const REPORTED_OTHERWISE = {
+  FlockmqConnectorDeadLetters: 'the rule FlockmqDeadLetters, which counts the stored ones',
   FlockmqNodeDown: 'the port probes, and the list of unchecked nodes',
   FlockmqClusterSplit: 'the port probes',
   FlockmqNodeNotReady: 'every health reason',
@@ -108,6 +109,14 @@ test('past events are a warning until 15 minutes after they were first reported'
   ])
   expect(await examine(14)).toHaveLength(1)
   expect(await examine(1)).toEqual([])
+})
+
+test('one dead letter of a connector is one finding, in the singular', async () => {
+  const examine = nodeWith((sink) => {
+    sink.counter('flockmq_connector_dead_letters_total', '', 1, { tenant: 't', connector: 'hook' })
+    sink.gauge('flockmq_queue_dead_letters', '', 1, { tenant: 't', kind: 'dead-letters', queue: '$connector/hook' })
+  })
+  expect(await examine(1)).toMatchObject([{ message: expect.stringContaining('has 1 dead letter:') }])
 })
 
 test('a disk that fills and syncs slowly is reported', async () => {

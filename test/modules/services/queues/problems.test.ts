@@ -33,10 +33,12 @@ test('status, queues and doctor name drops, a connector that is down and the lar
     const [status, queues, doctor] = await Promise.all(['status', 'queues', 'doctor'].map(printed))
     for (const text of [status, queues, doctor]) {
       expect(text).toMatch(/billing of tenant default:? has dropped 50 messages/)
-      expect(text).toMatch(/connector +hook of tenant default(: down .*200 messages queued.*503| is not connected)/i)
+      expect(text).toMatch(/connector +hook of tenant default(: down .*200 messages queued.*503| is not delivering)/i)
     }
     for (const text of [status, doctor])
       expect(text).toMatch(/billing of tenant default: [\d.]+ KiB in 150 messages, offline for /)
+    for (const text of [status, doctor])
+      expect(text).toMatch(/connector hook of tenant default: [\d.]+ KiB in 200 messages\n/)
     expect(queues).toMatch(/^billing .* KiB .* in 23h\d+m +overflowed$/m)
 
     await node.run('sessions', 'end', 'billing')
@@ -62,5 +64,8 @@ test('status names the dead letters of a connector, a rule and a delayed message
       expect(stdout).toMatch(/1 dead letter: see .*rules dead-letters list split/)
       expect(stdout).toMatch(/1 dead letter: see .*delayed dead-letters list/)
     })
+    expect((await node.run('queues')).stdout).toMatch(/^\$rule\/split +dead-letters +0 +1 /m)
+    const misspelt = await node.run('rules', 'dead-letters', 'list', 'spilt')
+    expect(misspelt.stderr).toContain('has no rule "spilt"')
   })
 })
