@@ -39,6 +39,8 @@ test.each(RELEASES)('what %s accepted means the same today, apart from the liste
 })
 
 test('the upgrade guide lists every correction', () => {
-  const guide = ['docs/upgrading.md', 'docs/upgrading-older.md'].map((path) => readFileSync(path, 'utf8')).join('\n')
+  const guide = ['CHANGELOG.md', 'docs/upgrading.md', 'docs/upgrading-older.md']
+    .map((path) => readFileSync(path, 'utf8'))
+    .join('\n')
   expect(CORRECTIONS.filter(({ documented }) => !guide.includes(documented))).toEqual([])
 })

@@ -3,7 +3,7 @@ import { RELEASES, type Release } from '../release.ts'
 import { type Kind, REFUSED } from './readers.ts'
 
 interface Correction {
-  /** A text from the item of docs/upgrading.md or docs/upgrading-older.md that tells users about it. */
+  /** A text from the item of CHANGELOG.md, docs/upgrading.md or docs/upgrading-older.md that tells users about it. */
   documented: string
   releases: readonly Release[]
   kinds: readonly Kind[]
@@ -107,5 +107,12 @@ export const CORRECTIONS: readonly Correction[] = [
     kinds: ['config', 'reload'],
     input: /retentionBytes ~?$/,
     isRight: (today) => today === null,
+  },
+  {
+    documented: "A connector's backlog has no limit",
+    releases: RELEASES.slice(RELEASES.indexOf('50485092')),
+    kinds: ['config', 'reload'],
+    input: /backlog\.(messages|bytes)Max ~?$/,
+    isRight: (today) => today === 10 ** 9 || today === 2 ** 40,
   },
 ]

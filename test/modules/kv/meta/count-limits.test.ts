@@ -89,7 +89,7 @@ const KINDS: Record<string, (it: ReturnType<typeof scene>) => (name: string) => 
   connectors({ meta, local, fillSection }) {
     fillSection('connectors', CONNECTORS_MAX - 3)
     const catalog = new ConnectorCatalog({ meta, local, clock, random, log } as unknown as CatalogOptions)
-    const definition = { type: 'http', tenant: 'acme' } as ConnectorDefinition
+    const definition = { type: 'http', tenant: 'acme', deadLetterPause: true } as ConnectorDefinition
     return (name) => catalog.change(`acme/${name}`, () => catalog.created(name, definition))
   },
   'traffic rules'({ meta, state, fillSection }) {
