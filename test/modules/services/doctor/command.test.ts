@@ -122,7 +122,7 @@ test('a bundle covers all nodes, also a stopped one on its host, and has no secr
       )
       expect(JSON.stringify(cluster.ranges)).toContain('inbox-1')
       expect(report.findings.map(({ message }) => message).join('\n')).toMatch(
-        /Connector mqtt of tenant \w+ is not connected/,
+        /Connector mqtt of tenant \w+ is not delivering/,
       )
       expect(report.ports.map(({ outcome }) => outcome)).toEqual(Array(6).fill('ok'))
       for (const path of ['/doctor', '/doctor/bundle']) {
