@@ -7,6 +7,7 @@ import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/rang
 import { isConnectorInbox } from '../model/connector-inbox.ts'
 import { parseSharedFilter } from '../model/topic.ts'
 import { BacklogIndex, kindOf } from './backlog/backlog-index.ts'
+import { ExpiringQueues } from './backlog/expiring-queues.ts'
 import { LocalQueueSizes } from './backlog/local-sizes.ts'
 import type { GroupKey, InboxKey, InboxStats, InboxSubscription, SessionHandle, WillPublisher } from './contract.ts'
 import type { FeedScheduler } from './feed/feed-scheduler.ts'
@@ -18,6 +19,7 @@ import type { Grown, SessionFeed } from './feed/session-feed.ts'
 import { HolderIndex } from './fencing/holder-index.ts'
 import type { ObservedHolders } from './fencing/indexed-sweep.ts'
 import { partitionIn, sequenceBase } from './partitions/store/partitions.ts'
+import { type QueueState, storedBytes } from './queue/store/queue-record.ts'
 import type { ContendedEffect, CountEffect, Effect, EndedEffect, NodeEffect, QueueChange } from './store/effects.ts'
 import { inboxStart, isTransientMember, nameOf, ownerNameOf, parseStart } from './store/schema.ts'
 import { InboxUsageScan, InboxUsageTracker, type ScheduleScan } from './tenants/tenant-usage.ts'
@@ -52,6 +54,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   readonly holders = new HolderIndex()
   readonly backlogs = new BacklogIndex()
   readonly sizes = new LocalQueueSizes(this.backlogs)
+  readonly expiring = new ExpiringQueues()
   /** The names of the group partitions that may need a periodic check. `GroupMemberGc` removes those that do not. */
   readonly groupsToCheck = new Set<string>()
   readonly wills: WillAttempts
@@ -162,6 +165,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     this.#readers.set(range.id, reader)
     this.backlogs.deleteWithin(range)
     this.sizes.deleteWithin(range)
+    this.expiring.deleteWithin(range)
     this.#countStored(range, reader)
     this.#resubscribe(range)
   }
@@ -204,6 +208,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
       this.holders.deleteWithin(bounds)
       this.backlogs.deleteWithin(bounds)
       this.sizes.deleteWithin(bounds)
+      this.expiring.deleteWithin(bounds)
     }
     this.#watchServer?.follows(range)
     this.#resubscribe(range)
@@ -217,12 +222,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
       if (effect.type === 'count') this.#count(range.id, effect, leader)
       else if (effect.type === 'holders') this.holders.set(effect.name, effect.holders)
       else if (effect.type === 'queues') this.#recordQueues(effect.changes, leader, nowMs)
-      else if (effect.type === 'connector-size')
-        this.sizes.setConnector(
-          effect.name,
-          effect.bytes,
-          this.#counts.some(({ ended }) => !ended),
-        )
+      else if (effect.type === 'connector-size') this.#recordConnector(effect.name, effect.queue)
       else if (effect.type === 'node') this.#recordNode(range.id, effect)
       else if (effect.type === 'contended') this.contended(range.id, effect)
       else {
@@ -296,11 +296,18 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   #recordQueues(changes: readonly QueueChange[], leader: boolean, nowMs: number): void {
     this.backlogs.apply(changes, nowMs)
     for (const { name, queue } of changes) {
+      this.expiring.set(name, queue)
       if (kindOf(name) !== 'group') continue
       if (queue === null) this.groupsToCheck.delete(name)
       else this.groupsToCheck.add(name)
       if (leader) this.groupChanged(name)
     }
+  }
+
+  #recordConnector(name: string, queue: QueueState | null): void {
+    const isScanning = this.#counts.some(({ ended }) => !ended)
+    this.sizes.setConnector(name, queue === null ? 0 : storedBytes(queue), isScanning)
+    this.expiring.set(name, queue)
   }
 
   #recordReplicas({ id, replicas }: RangeDescriptor): void {
@@ -351,6 +358,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
         holders: this.holders,
         backlogs: this.backlogs,
         sizes: this.sizes,
+        expiring: this.expiring,
         groups: this.groupsToCheck,
         range,
         from,

@@ -1,6 +1,7 @@
 import type { Scheduler } from '../base/scheduling/scheduler.ts'
 import { type Random, systemRandom, within } from '../base/time/clock.ts'
 import type { SpaceCeilings } from '../model/space-ceiling.ts'
+import { ExpirySweeper } from './backlog/expiry-sweeper.ts'
 import { connectorInboxes } from './connectors/connector-inboxes.ts'
 import type {
   Inbox,
@@ -64,6 +65,7 @@ export class InboxNode {
   readonly #scheduler: FeedScheduler
   readonly #watchServer: FeedWatchServer
   readonly #memberGc: GroupMemberGc
+  readonly #sweeper: ExpirySweeper
   #publisher: WillPublisher | null = null
   #presence: PresencePublisher | undefined
 
@@ -122,6 +124,14 @@ export class InboxNode {
       led: () => others.led(),
       unclaimed: (group) => this.calls.declared.onUnclaimed(group),
       found: async (session, incarnation, group) => this.#publisher?.memberLost(session, incarnation, group),
+    })
+    this.#sweeper = new ExpirySweeper({
+      index: observer.expiring,
+      clock,
+      scheduler,
+      ranges,
+      replicas: () => observer.replicas(),
+      led: () => others.led(),
     })
     observer.connect(this.#scheduler, confirm, this.#watchServer)
     observer.freed = (name) => ownership.freed(name)
@@ -188,6 +198,7 @@ export class InboxNode {
     this.#publisher = publisher
     this.#observer.start(publisher)
     this.#memberGc.start()
+    this.#sweeper.start()
     this.#leases.start(this.#options.ranges)
   }
 
@@ -216,6 +227,7 @@ export class InboxNode {
   async close(): Promise<void> {
     this.calls.fullQueues.close()
     this.#memberGc.stop()
+    this.#sweeper.stop()
     this.#scheduler.stop()
     this.#watchServer.stop()
     const { scheduler, clock } = this.#options

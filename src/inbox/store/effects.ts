@@ -33,8 +33,8 @@ export type Effect =
   | { type: 'divided'; name: string; connection: string }
   | { type: 'dead-letter'; key: Uint8Array; sequence: number; failure: Failure }
   | { type: 'queues'; changes: QueueChange[] }
-  /** A partition of a connector now stores this many bytes. */
-  | { type: 'connector-size'; name: string; bytes: number }
+  /** A partition of a connector now has this state, or none. */
+  | { type: 'connector-size'; name: string; queue: QueueState | null }
   | EndedEffect
   | WillEffect
   /** A presence state must be published. */

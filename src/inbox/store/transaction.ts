@@ -17,7 +17,7 @@ import {
 import { partitionIn } from '../partitions/store/partitions.ts'
 import { PRESENCE_RECORD, type PresenceRecord } from '../presence/store/presence-record.ts'
 import { EntryCache, isReleased, RELEASED_VALUE } from '../queue/store/queue-entry-codec.ts'
-import { QUEUE_RECORD, type QueueState, storedBytes } from '../queue/store/queue-record.ts'
+import { QUEUE_RECORD, type QueueState } from '../queue/store/queue-record.ts'
 import { NUMBERS_RECORD, type PublishNumbers } from '../sessions/store/numbers-record.ts'
 import { NO_CONNECTION, SESSION_RECORD, type Session } from '../sessions/store/session-record.ts'
 import { type StoredWill, WILL_RECORD } from '../wills/store/will-record.ts'
@@ -454,8 +454,7 @@ export class InboxTxn {
       const { name, queue, evicted, rejected, discarded } = inbox
       if (queue.isChanged && !inbox.isConnector)
         changes.push({ name, queue: queue.get(), evicted, rejected, discarded })
-      else if (queue.isChanged)
-        this.effects.push({ type: 'connector-size', name, bytes: storedBytes(queue.get() ?? { bytes: 0 }) })
+      else if (queue.isChanged) this.effects.push({ type: 'connector-size', name, queue: queue.get() })
       const qos0AtMs = queue.isChanged && inbox.isGroup ? qos0AtMsOf(inbox.group.get()) : 0
       if (qos0AtMs > 0) changes.at(-1)!.qos0AtMs = qos0AtMs
       if (inbox.hasRetried) changes.at(-1)!.hasRetried = true

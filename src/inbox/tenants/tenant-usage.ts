@@ -7,6 +7,7 @@ import type { TenantId } from '../../model/ids.ts'
 import type { RangeBytes } from '../../tenant/usage/range-bytes.ts'
 import { UsageView } from '../../tenant/usage/usage-view.ts'
 import type { BacklogIndex } from '../backlog/backlog-index.ts'
+import type { ExpiringQueues } from '../backlog/expiring-queues.ts'
 import type { LocalQueueSizes } from '../backlog/local-sizes.ts'
 import type { InboxUsage, InboxUsageByTenant } from '../contract.ts'
 import type { HolderIndex } from '../fencing/holder-index.ts'
@@ -177,12 +178,13 @@ export type ScheduleScan = (step: () => void) => void
 /**
  * Counts each tenant's sessions and queued messages in a newly opened range, in background steps so that startup does
  * not wait. The scan reads a snapshot, and later changes are added as they are applied. Individual queue entries are
- * not read. The same pass fills the holder index and the backlog index.
+ * not read. The same pass fills the indexes of holders, backlogs and expiring queues.
  */
 export class InboxUsageScan {
   readonly #holders: HolderIndex
   readonly #backlogs: BacklogIndex
   readonly #sizes: LocalQueueSizes
+  readonly #expiring: ExpiringQueues
   readonly #groups: Set<string>
   readonly #cursor: Cursor
   readonly #usage: InboxUsageTracker
@@ -207,6 +209,7 @@ export class InboxUsageScan {
       holders,
       backlogs,
       sizes,
+      expiring,
       groups,
       range,
       from,
@@ -215,6 +218,7 @@ export class InboxUsageScan {
       holders: HolderIndex
       backlogs: BacklogIndex
       sizes: LocalQueueSizes
+      expiring: ExpiringQueues
       groups: Set<string>
       range: string
       from: string | null
@@ -225,6 +229,7 @@ export class InboxUsageScan {
     this.#holders = holders
     this.#backlogs = backlogs
     this.#sizes = sizes
+    this.#expiring = expiring
     this.#groups = groups
     this.#range = range
     this.#from = from
@@ -296,6 +301,7 @@ export class InboxUsageScan {
       const queue = decodeQueueState(cursor.value)
       stored.messages += storedMessages(queue)
       stored.bytes += storedBytes(queue)
+      if (queue.upkeep?.expiry) this.#expiring.found(nameOf(start), queue)
       const isIndexed = queue.tail + queue.dropped > 0 || inbox.startsWith(GROUP_MARK)
       if (isConnectorInbox(inbox)) this.#sizes.foundConnector(nameOf(start), storedBytes(queue))
       else if (isIndexed) this.#backlogs.found(nameOf(start), queue)

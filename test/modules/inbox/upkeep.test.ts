@@ -1,5 +1,7 @@
-/** Expired entries in a full queue, and the limits of offline sessions, in the store. */
+/** Expired entries, and the limits of offline sessions, in the store. */
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { ExpiringQueues } from '../../../src/inbox/backlog/expiring-queues.ts'
+import { ExpirySweeper } from '../../../src/inbox/backlog/expiry-sweeper.ts'
 import type { InboxLimits, InsertResult, LimitsProvider, SessionHandle } from '../../../src/inbox/index.ts'
 import { EXPIRY_STEP_READS } from '../../../src/inbox/inserts/store/expiry-pass.ts'
 import {
@@ -11,6 +13,9 @@ import {
 import { decodeCommands, encodeCommands } from '../../../src/inbox/store/codec.ts'
 import { SequenceTable } from '../../../src/inbox/store/sequence-table.ts'
 import type { Command } from '../../../src/inbox/store/tables.ts'
+import { connectorInbox } from '../../../src/model/connector-inbox.ts'
+import { NO_LIMIT } from '../../../src/model/queue-limits.ts'
+import { realScheduler } from '../../support/scheduler.ts'
 import { type Client, LIMITS, message, START_MS, TENANT, toTarget, World } from './harness.ts'
 
 const POLICIES = ['oldest', 'newest', 'refuse'] as const
@@ -23,6 +28,8 @@ let connect: () => Promise<Client>
 
 beforeEach(() => {
   world = new World().start()
+  // Only a leader sweeps. Without that, the tests see what an insert does.
+  world.leads = false
   sent = 0
 })
 
@@ -114,6 +121,101 @@ describe.each(['session', 'group', 'ordered group'])('a full queue of a %s', (ki
     await send(50)
     expect(await drain(client)).toEqual([...numbers(0, 8), 150, ...numbers(200, 250)])
     expect(drops()).toEqual({ expired: 191 })
+  })
+})
+
+describe('without a limit', () => {
+  const UNLIMITED = { messagesMax: NO_LIMIT, bytesMax: NO_LIMIT }
+  const run = async (seconds: number) => {
+    for (let i = 0; i < seconds; i++) await world.advance(1_000)
+  }
+  const sweeps = () => {
+    const mutate = vi.spyOn(world.ranges, 'mutate')
+    return () => mutate.mock.calls.filter(([, { type }]) => type === 'drop-expired').length
+  }
+  beforeEach(() => {
+    world.leads = true
+  })
+
+  test.each(['session', 'group', 'ordered group'])('the idle queue of a %s deletes what has expired', async (kind) => {
+    await create(kind, UNLIMITED)
+    await send(5_000, (n) => (n === 7 ? -1 : n === 9 ? 3_600 : 2))
+    const count = sweeps()
+    await run(1)
+    expect([await depth(), count()]).toEqual([5_000, 0])
+    await run(10)
+    expect([await depth(), drops(), count()]).toEqual([2, { expired: 4_998 }, 2])
+    expect(await drain(await connect())).toEqual([7, 9])
+  })
+
+  test("a connector's queue deletes what has expired", async () => {
+    const key = { tenant: TENANT, inbox: connectorInbox({ name: 'hook', id: 'x' }, 0, 1) }
+    const setup = { version: 1, limits: { ...LIMITS, ...UNLIMITED }, subscriptions: [], routed: true }
+    const { incarnation } = (await world.inbox.connectors.configure(key, setup))!
+    target = { ...key, incarnation, connection: '' }
+    await send(10, (n) => (n === 0 ? -1 : 1))
+    await run(2)
+    expect([await depth(), drops()]).toEqual([1, { expired: 9 }])
+  })
+
+  test('a follower proposes nothing until it leads', async () => {
+    await create('session', UNLIMITED)
+    world.leads = false
+    await send(10, () => 1)
+    await run(3)
+    expect(await depth()).toBe(10)
+    world.leads = true
+    await run(1)
+    expect(await depth()).toBe(0)
+  })
+
+  test('a stalled consumer keeps the expired messages that it holds, and they are examined ever less often', async () => {
+    await create('session', UNLIMITED)
+    const client = await connect()
+    await send(200, (n) => (n === 150 ? -1 : 1))
+    const count = sweeps()
+    await run(60)
+    expect(count()).toBeLessThanOrEqual(7)
+    expect(await drain(client)).toEqual([...numbers(0, 8), 150])
+    expect(drops()).toEqual({ expired: 191 })
+  })
+
+  test('a few short-lived messages do not make a queue reread its backlog each second', async () => {
+    await create('session', UNLIMITED)
+    await send(10_000, () => 3_600)
+    const reads = countReads()
+    for (let i = 0; i < 20; i++) {
+      await send(1, () => 1)
+      await run(1)
+    }
+    expect(reads.entries).toBeLessThan(35_000)
+    await run(12)
+    expect(await depth()).toBe(10_000)
+  })
+
+  test('a scan finds the queues that the index has no space for', async () => {
+    const targets = []
+    for (const name of ['a', 'i', 'q']) {
+      targets.push((target = await world.owner(name, { limits: { ...LIMITS, ...UNLIMITED } })))
+      await world.detach(target)
+    }
+    const index = new ExpiringQueues(1)
+    const { clock, ranges, observer } = world
+    vi.spyOn(observer.expiring, 'set').mockImplementation((name, state) => index.set(name, state))
+    const scheduler = realScheduler(clock)
+    new ExpirySweeper({
+      index,
+      clock,
+      scheduler,
+      ranges,
+      replicas: () => observer.replicas(),
+      led: () => world.led,
+    }).start()
+    for (target of targets) await send(3, () => (target === targets[0] ? 3_600 : 2))
+    await run(4)
+    expect(await Promise.all(targets.map(async (each) => (await world.inbox.queued(each))!.messages))).toEqual([
+      3, 0, 0,
+    ])
   })
 })
 

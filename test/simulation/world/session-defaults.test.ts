@@ -125,6 +125,28 @@ test('a session lasts as long as its client asks, and one of MQTT 3 has no expir
   expect(await backlogOf(it, 'older', sessions.older)).toEqual(['kept'])
 })
 
+test.each(fewerInCi([1, 3]))(
+  "expired messages leave the tenant's quota, also after a restart, on %i nodes",
+  async (nodes) => {
+    const it = await started(nodes, ALL_GATES, ['tenants.default.persistentSessionBytesMax=100000'])
+    await goOffline(it, 'billing', MQTT_3)
+    await publish(it, ['first'])
+    for (const restarts of [false, true]) {
+      const writer = await connected(it, it.machines[0]!, { id: 'writer' })
+      const options = { properties: { messageExpiryInterval: 20 } }
+      const send = async () => (await it.world.resolve(writer.publish('t', 'x'.repeat(5_000), options))).code
+      let accepted = 0
+      for (; accepted < 100 && (await send()) === 0; accepted++) await it.world.run(100)
+      expect(accepted).toBeGreaterThan(15)
+      expect(accepted).toBeLessThan(100)
+      if (restarts) await restart(it)
+      await it.world.run(25_000)
+    }
+    await publish(it, ['last'.padEnd(5_000)])
+    expect(await backlogOf(it, 'billing', MQTT_3)).toEqual(['first', 'last'.padEnd(5_000)])
+  },
+)
+
 /** Returns a cluster with the gates of 0.8.0, which has its defaults and records no check until it is upgraded. */
 async function formerCluster(nodes: number, settings: string[] = []) {
   const recording = vi.spyOn(prefixGates, 'recordChecks').mockResolvedValue()

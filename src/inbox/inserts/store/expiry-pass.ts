@@ -1,5 +1,6 @@
 /**
- * Deletes the expired entries of a full queue, before it drops or refuses a live message (feature gate `queue-upkeep`).
+ * Deletes the expired entries of a queue (feature gate `queue-upkeep`). A full queue does so before it drops or refuses a
+ * live message. For all others, the leader proposes it: see `backlog/expiry-sweeper.ts`.
  *
  * A *pass* reads the queue, one bounded step per command. It ends at the first live entry if the later ones expire in
  * order, as they do when all messages have the same interval.
