@@ -153,7 +153,8 @@ describe('routing', () => {
     await it.world.run(2_000)
     await done(client.publish('idle/t', 'one'))
     const { messages, oldestAgeMs } = await backlogOf(connector)
-    expect([messages, Math.floor(oldestAgeMs! / 1_000)]).toEqual([4, 2])
+    // The expired message is deleted already.
+    expect([messages, Math.floor(oldestAgeMs! / 1_000)]).toEqual([3, 2])
     const queue = await open(c, connector)
     const read = await take(queue, 3)
     expect(read.map(({ kind, message }) => [kind, message.qos, message.retain])).toEqual([
