@@ -136,8 +136,8 @@ test('a group keeps `refuse` and its limit until every file sets weaker ones', a
     return [group.dropPolicy, group.messagesMax]
   }
   const weaker = ['dropPolicy=oldest', 'messagesMax=10']
-  expect(await after(it.machines, 'dropPolicy=refuse')).toEqual(['refuse', 1_000_000])
-  expect(await after(it.machines.slice(2), ...weaker)).toEqual(['refuse', 1_000_000])
+  expect(await after(it.machines, 'dropPolicy=refuse')).toEqual(['refuse', 0])
+  expect(await after(it.machines.slice(2), ...weaker)).toEqual(['refuse', 0])
   expect(await after(it.machines.slice(0, 2), ...weaker)).toEqual(['oldest', 10])
-  expect(await after(it.machines.slice(2), 'dropPolicy=refuse')).toEqual(['refuse', 1_000_000])
+  expect(await after(it.machines.slice(2), 'dropPolicy=refuse')).toEqual(['refuse', 0])
 })
