@@ -347,7 +347,7 @@ export interface ConnectorQueues {
   publish(connector: Connector, message: InboundMessage): Promise<void>
   /**
    * Stores a dead letter. Returns false while the feature gate `dead-letter-queues` is closed. Throws OVERLOADED if the
-   * connector's dead letters have reached a limit of its backlog.
+   * connector's dead letters are stopped because disk space is short.
    */
   addDeadLetter(connector: Connector, message: Message, letter: ConnectorDeadLetter): Promise<boolean>
   /** Queues an outbound dead letter again, or publishes an inbound one. Throws INVALID_ARGUMENT if that cannot succeed. */

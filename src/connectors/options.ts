@@ -22,7 +22,7 @@ export const COMMON_OPTIONS = {
   backlog: {
     type: 'group',
     sentence:
-      'Limits of the backlog: the queue in which each partition keeps outbound messages until the external system acknowledges them. The same limits apply separately to the dead letters of the connector.',
+      'Limits of the backlog: the queue in which each partition keeps outbound messages until the external system acknowledges them.',
     options: {
       messagesMax: {
         type: 'integer',

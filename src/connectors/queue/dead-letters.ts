@@ -5,7 +5,6 @@ import { partitionOf } from '../../model/connector-inbox.ts'
 import { deadLetterInbox } from '../../model/dead-letter-inbox.ts'
 import type { Message } from '../../model/message.ts'
 import type { Connector, ConnectorDeadLetter } from '../contract.ts'
-import { backlogLimitsOf } from '../options.ts'
 import { partitionKey, type QueueParts } from './parts.ts'
 
 /** All partitions share the queue. It has no connector id in its name, so that a restore needs none. */
@@ -25,10 +24,8 @@ export async function addDeadLetter(
   if (stopped !== null) throw stopped
   const stored = isOutbound ? message : { ...message, timestamp: message.timestamp || hlc.next(clock.now()) }
   const reason = isOutbound ? 'rejected' : 'unpublishable'
-  const limits = backlogLimitsOf(connector.definition.backlog)
-  if (await deadLetters.add(deadLetterKey(connector), stored, { ...letter, reason, context: kind, limits })) return true
-  const remedy = `retry or delete them with \`flockmq connectors dead-letters\`, or raise the limit`
-  throw new BrokerError('OVERLOADED', `The dead letters have reached a limit of the connector's backlog: ${remedy}`)
+  // A limit would stall the connector, whose dead letters can only be retried through its backlog.
+  return await deadLetters.add(deadLetterKey(connector), stored, { ...letter, reason, context: kind })
 }
 
 /** Appends a message or a client event to the queue of its partition. It gets a new id there. */

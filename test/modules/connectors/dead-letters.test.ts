@@ -44,6 +44,26 @@ test('nothing is lost while an endpoint returns 400: the connector pauses, and i
   expect(await call('/connectors/hook')).toMatchObject({ state: 'connected', storedDeadLetters: 0 })
 })
 
+test.each(['backpressure', 'dropOldest'])(
+  'a limit of the backlog with %s does not apply to dead letters',
+  async (whenFull) => {
+    const { url } = await startEndpoint(() => [400])
+    const hook = {
+      type: 'http',
+      url,
+      out: [{ filter: 't' }],
+      deadLetterPause: false,
+      backlog: { messagesMax: 4, whenFull },
+    }
+    const { broker, call } = await start({ connectors: { hook } })
+    for (let count = 1; count <= 6; count++) {
+      await broker.publish('t', `m${count}`, { qos: 1 })
+      const settled = { storedDeadLetters: count, backlog: { messages: 0 } }
+      await until(async () => expect(await call('/connectors/hook')).toMatchObject(settled))
+    }
+  },
+)
+
 test('dead letters are backed up, keep their kind, and are deleted with their connector only on request', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'flockmq-dead-letters-'))
   onTestFinished(() => rmSync(directory, { recursive: true }))
