@@ -464,7 +464,7 @@ export class Sender {
   }
 }
 
-/** Prepares a message to be offered anew. A driver may remember the outcome of the old object. */
+/** Prepares a message to be offered again. A driver may remember the outcome of the old object. */
 function renew(entry: Entry): void {
   entry.outbound = { ...entry.outbound }
 }

@@ -269,7 +269,7 @@ export class Outbound {
     return this.#queue.length + this.#held.length
   }
 
-  /** The number of a clean session's waiting messages that no group takes back. It scans them. */
+  /** The number of a clean session's waiting messages that do not return to a group. It scans them. */
   get cleanBacklog(): number {
     if (this.#options.persistent || this.#queue.length === 0) return 0
     let count = 0
@@ -277,7 +277,7 @@ export class Outbound {
     return count
   }
 
-  /** Reports the waiting messages that no group takes back as dropped. Call it before the last {@link unfinished}. */
+  /** Reports waiting messages as dropped, unless they return to a group. Call it before the last {@link unfinished}. */
   reportQueuedAsDropped(): void {
     for (let left = this.#queue.length; left > 0; left--) {
       const next = this.#queue.shift()!
