@@ -13,9 +13,9 @@ import { WriteBuffer } from '../../src/mqtt/connection/write-buffer.ts'
 import { PeerSender } from '../../src/mqtt/forward/peer-sender.ts'
 import { Receiver } from '../../src/mqtt/forward/receiver.ts'
 import { TrafficCounters } from '../../src/mqtt/metrics/traffic-counters.ts'
-import { LocalTable } from '../../src/mqtt/routing/local-table.ts'
+import type { Subscriber } from '../../src/mqtt/routing/clean/subscriber.ts'
+import { LocalTable } from '../../src/mqtt/routing/lookup/local-table.ts'
 import { Publication } from '../../src/mqtt/routing/publication.ts'
-import type { Subscriber } from '../../src/mqtt/routing/subscriber.ts'
 
 const TENANT = 'default' as TenantId
 const MESSAGES = Number(process.argv[2] ?? 2_000_000)

@@ -14,7 +14,7 @@ interface Slot<Value> {
  * bytes, so a lookup creates no string. Each key can be stored in one of four slots (four-way set-associative).
  *
  * Hot path: each topic in a batch of forwarded messages costs one hash and one comparison, as in
- * routing/topic-cache.ts.
+ * routing/lookup/topic-cache.ts.
  */
 export class ByteCache<Value> {
   readonly #mask: number

@@ -1,5 +1,5 @@
 import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
-import type { DeliveryReceipts } from '../routing/remote-route.ts'
+import type { DeliveryReceipts } from '../routing/clean/remote-route.ts'
 import { BatchWriter, HEADER_BYTES } from './batch-writer.ts'
 
 export const RECEIPT_MS_MAX = THRESHOLD_DEFAULTS.receiptMsMax

@@ -1,7 +1,7 @@
 import type { WhenFull } from '../../inbox/index.ts'
 import { MessageBarred, type QueueFull } from '../../model/refusals.ts'
-import type { Entry } from '../routing/publisher-queue.ts'
-import { Wait } from '../routing/wait.ts'
+import type { Entry } from '../routing/waiting/publisher-queue.ts'
+import { Wait } from '../routing/waiting/wait.ts'
 import { LinkedQueue, type QueueLink } from './client-queue.ts'
 import type { PublishAcks, Publisher } from './publish-acks.ts'
 

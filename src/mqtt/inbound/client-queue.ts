@@ -5,8 +5,8 @@ import type { ReadControl } from '../connection/read-control.ts'
 import { SubscribeBarrier } from '../connection/subscribe-barrier.ts'
 import { QUEUED_BYTES } from '../memory/input-memory.ts'
 import type { Source } from '../routing/publish-completion.ts'
-import { type Entry, PublisherQueue, type QueueObserver } from '../routing/publisher-queue.ts'
-import { Wait } from '../routing/wait.ts'
+import { type Entry, PublisherQueue, type QueueObserver } from '../routing/waiting/publisher-queue.ts'
+import { Wait } from '../routing/waiting/wait.ts'
 import type { AckLink } from './publish-acks.ts'
 
 /** What a client's queue needs from its connection. */

@@ -5,10 +5,10 @@
 import { crossed, thresholds } from '../../model/thresholds.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import { isShared } from '../memory/kept-messages.ts'
-import { mayFanOut, sendQos0 } from '../routing/deliver.ts'
-import type { Fanout } from '../routing/fanout.ts'
+import { mayFanOut, sendQos0 } from '../routing/clean/deliver.ts'
+import type { Fanout } from '../routing/lookup/fanout.ts'
+import type { TopicSlot } from '../routing/lookup/topic-cache.ts'
 import type { Publication, PublicationSource } from '../routing/publication.ts'
-import type { TopicSlot } from '../routing/topic-cache.ts'
 import type { Services } from '../services.ts'
 import { type PacketLoader, view } from './packet-loader.ts'
 

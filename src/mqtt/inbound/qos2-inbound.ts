@@ -2,7 +2,7 @@ import type { PublishDigests, PublishNumber, SessionHandle } from '../../inbox/i
 import { isUndelivered, MessageRefused } from '../../model/refusals.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { DedupKey, Published } from '../routing/publish-completion.ts'
-import { Wait } from '../routing/wait.ts'
+import { Wait } from '../routing/waiting/wait.ts'
 import type { Services } from '../services.ts'
 import { digestsOf } from './digest.ts'
 import type { HeldPublish } from './packet-loader.ts'

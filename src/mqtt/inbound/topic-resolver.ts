@@ -1,8 +1,8 @@
 import { isUtf8 } from 'node:buffer'
 import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
-import { equalBytes, type TopicSlot } from '../routing/topic-cache.ts'
-import type { Topics } from '../routing/topics.ts'
+import { equalBytes, type TopicSlot } from '../routing/lookup/topic-cache.ts'
+import type { Topics } from '../routing/lookup/topics.ts'
 import { InboundAliases, ORDINARY_ALIAS_BYTES } from '../session/topic-alias.ts'
 import { view } from './packet-loader.ts'
 

@@ -14,7 +14,7 @@ import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { ReadControl } from '../connection/read-control.ts'
 import type { Inbound } from '../inbound/inbound.ts'
-import { ANNOUNCE_MS_MAX } from '../routing/handovers.ts'
+import { ANNOUNCE_MS_MAX } from '../routing/waiting/handovers.ts'
 import type { Services } from '../services.ts'
 import type { Initiator } from '../session/effects.ts'
 

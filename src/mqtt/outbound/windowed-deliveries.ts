@@ -1,7 +1,7 @@
 import type { Clock } from '../../base/time/clock.ts'
 import { ClientWindow } from '../../inbox/index.ts'
 import type { MemoryAccount } from '../memory/account.ts'
-import type { MemberLoad } from '../routing/subscriber.ts'
+import type { MemberLoad } from '../routing/clean/subscriber.ts'
 
 /** The memory of a delivery in flight. An estimated window also times some of them. */
 const STATED_BYTES = 40

@@ -8,10 +8,11 @@ import { type Message, messageBytes } from '../../model/message.ts'
 import { isOverQuota, QueueFull } from '../../model/refusals.ts'
 import type { SubBrokerDispatcher } from '../../plugin/index.ts'
 import type { LiveBarrier } from '../outbound/live-barrier.ts'
-import type { CurrentLimits } from './current-limits.ts'
-import { deliverLocal } from './deliver.ts'
-import type { Fanout } from './fanout.ts'
-import { fanoutExcess } from './fanout-limits.ts'
+import type { SessionBroadcasts } from './broadcast/session-broadcasts.ts'
+import { deliverLocal } from './clean/deliver.ts'
+import type { Fanout } from './lookup/fanout.ts'
+import { fanoutExcess } from './lookup/fanout-limits.ts'
+import type { Topics } from './lookup/topics.ts'
 import { identify } from './older-releases.ts'
 import { ORIGINS, type Origin } from './origins.ts'
 import { Publication, type PublicationSource } from './publication.ts'
@@ -22,12 +23,11 @@ import {
   type PublishContext,
   type Published,
 } from './publish-completion.ts'
-import type { Retainer } from './retainer.ts'
+import type { Retainer } from './retain/retainer.ts'
 import type { Receiver } from './rows.ts'
-import type { SessionBroadcasts } from './session-broadcasts.ts'
-import { SessionReceiver, type SessionReceiverParts } from './session-receiver.ts'
-import { TenantBackpressure } from './tenant-backpressure.ts'
-import type { Topics } from './topics.ts'
+import type { CurrentLimits } from './sessions/current-limits.ts'
+import { SessionReceiver, type SessionReceiverParts } from './sessions/session-receiver.ts'
+import { TenantBackpressure } from './waiting/tenant-backpressure.ts'
 
 const NO_RECEIVERS: readonly Receiver[] = []
 

@@ -6,11 +6,11 @@ import type { Identity, TenantSettings } from '../../plugin/index.ts'
 import type { RetainReservation } from '../../retain/index.ts'
 import type { BackpressureReason } from '../connection/backpressure.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
-import type { Broadcast } from './broadcast.ts'
-import type { ReadResult, StoredSizes } from './retain-admission.ts'
-import type { Ruling } from './ruling.ts'
-import type { TenantBackpressure } from './tenant-backpressure.ts'
-import type { Wait } from './wait.ts'
+import type { Broadcast } from './broadcast/broadcast.ts'
+import type { ReadResult, StoredSizes } from './retain/retain-admission.ts'
+import type { Ruling } from './rules/ruling.ts'
+import type { TenantBackpressure } from './waiting/tenant-backpressure.ts'
+import type { Wait } from './waiting/wait.ts'
 
 /** Receives the outcome of a publish. `matched` is the number of receivers. */
 export type Published = (error: Error | null, matched: number) => void

@@ -7,9 +7,9 @@ import type { Permissions } from '../../plugin/index.ts'
 import type { OriginName } from './origins.ts'
 import type { Publication } from './publication.ts'
 import type { DedupKey, PublishCompletion, PublishContext, StorageQuota } from './publish-completion.ts'
-import type { Problem, Ruling } from './ruling.ts'
+import type { Problem, Ruling } from './rules/ruling.ts'
 
-export type { HeldOutputs, Output, Problem, Ruling } from './ruling.ts'
+export type { HeldOutputs, Output, Problem, Ruling } from './rules/ruling.ts'
 
 /** The fields of a message on which its authorization depends. */
 export type Sent = Pick<Message, 'topic' | 'qos' | 'retain'>

@@ -10,7 +10,7 @@ import { BROADCAST_SIZES, currentBroadcastSizes } from '../../../src/model/broad
 import { THRESHOLD_DEFAULTS, type ThresholdName, thresholds } from '../../../src/model/thresholds.ts'
 import { LiveTopics } from '../../../src/mqtt/outbound/live-topics.ts'
 import { HOLD_MS_MAX } from '../../../src/mqtt/outbound/send-order.ts'
-import { TOPIC_BYTES_MAX } from '../../../src/mqtt/routing/topic-cache.ts'
+import { TOPIC_BYTES_MAX } from '../../../src/mqtt/routing/lookup/topic-cache.ts'
 import {
   crossings,
   drawThresholds,

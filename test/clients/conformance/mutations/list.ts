@@ -310,25 +310,25 @@ const RETAINED: readonly Mutation[] = [
 
 const ROUTING: readonly Mutation[] = [
   {
-    file: 'mqtt/routing/local-targets.ts',
+    file: 'mqtt/routing/clean/local-targets.ts',
     before: 'target.qos = Math.max(target.qos, options.qos)',
     after: 'target.qos = options.qos',
     caughtBy: 'overlapping subscriptions give one copy with the highest QoS',
   },
   {
-    file: 'mqtt/routing/local-targets.ts',
+    file: 'mqtt/routing/clean/local-targets.ts',
     before: 'else target.subscriptionIds.push(options.subscriptionId)',
     after: 'else target.subscriptionIds = [options.subscriptionId]',
     caughtBy: 'the one copy carries the identifiers of all its subscriptions',
   },
   {
-    file: 'mqtt/routing/local-targets.ts',
+    file: 'mqtt/routing/clean/local-targets.ts',
     before: 'if (target.noLocal && target.subscriber.clientId === publication.publisher) {',
     after: "if (target.noLocal && target.subscriber.clientId === '') {",
     caughtBy: 'a client gets its own message only through subscriptions without No Local',
   },
   {
-    file: 'mqtt/routing/session-receiver.ts',
+    file: 'mqtt/routing/sessions/session-receiver.ts',
     before: 'retain: publication.retain && retainAsPublished,',
     after: 'retain: retainAsPublished,',
     caughtBy: 'retain as published also applies to queued messages',
@@ -340,7 +340,7 @@ const ROUTING: readonly Mutation[] = [
     caughtBy: 'a leading wildcard does not match topics that begin with $',
   },
   {
-    file: 'mqtt/routing/shared-selection.ts',
+    file: 'mqtt/routing/groups/shared-selection.ts',
     before: 'group.next = (chosen + 1) % members.length',
     after: 'group.next = chosen % members.length',
     caughtBy: 'members without a backlog take turns',

@@ -6,7 +6,7 @@ import type { TenantId } from '../../../../src/model/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../../../src/model/message.ts'
 import { Publication } from '../../../../src/mqtt/routing/publication.ts'
 import { PublishCompletion } from '../../../../src/mqtt/routing/publish-completion.ts'
-import { TenantBackpressure } from '../../../../src/mqtt/routing/tenant-backpressure.ts'
+import { TenantBackpressure } from '../../../../src/mqtt/routing/waiting/tenant-backpressure.ts'
 import { TenantQuotaUsage } from '../../../../src/tenant/quota/tenant-usage.ts'
 
 test("each copy in a connector's queue is charged to the tenant's fan-out rate", () => {

@@ -19,7 +19,7 @@ import {
   TenantTraffic,
 } from '../../../../src/mqtt/index.ts'
 import type { ConnectionInfo } from '../../../../src/mqtt/listener/index.ts'
-import type { OtherNodes } from '../../../../src/mqtt/routing/remote-route.ts'
+import type { OtherNodes } from '../../../../src/mqtt/routing/clean/remote-route.ts'
 import {
   type AuthPlugin,
   type BalancerPlugin,

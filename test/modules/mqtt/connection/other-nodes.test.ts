@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import type { TenantId } from '../../../../src/model/ids.ts'
 import type { ClaimedConnection, ClusterClients } from '../../../../src/mqtt/client-registry/index.ts'
 import { encodePacket, type Publish } from '../../../../src/mqtt/codec/index.ts'
-import type { OtherNodes, Sent } from '../../../../src/mqtt/routing/remote-route.ts'
+import type { OtherNodes, Sent } from '../../../../src/mqtt/routing/clean/remote-route.ts'
 import { Harness } from './harness.ts'
 
 /** A fake remote node that records what is sent to it. */

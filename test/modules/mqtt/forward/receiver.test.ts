@@ -4,8 +4,8 @@ import type { TenantId } from '../../../../src/model/ids.ts'
 import { BatchWriter, topicBlock } from '../../../../src/mqtt/forward/batch-writer.ts'
 import { Receiver } from '../../../../src/mqtt/forward/receiver.ts'
 import { LocalTable } from '../../../../src/mqtt/index.ts'
+import type { Subscriber } from '../../../../src/mqtt/routing/clean/subscriber.ts'
 import { Publication } from '../../../../src/mqtt/routing/publication.ts'
-import type { Subscriber } from '../../../../src/mqtt/routing/subscriber.ts'
 import { messageOf } from '../session/values.ts'
 
 const SUBSCRIBERS = 60_000

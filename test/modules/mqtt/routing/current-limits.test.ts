@@ -5,7 +5,7 @@ import { systemClock } from '../../../../src/base/time/clock.ts'
 import type { Inbox, OfflineQueue } from '../../../../src/inbox/index.ts'
 import { DEFAULT_TENANT } from '../../../../src/model/ids.ts'
 import { NO_LIMIT } from '../../../../src/model/queue-limits.ts'
-import { CurrentLimits } from '../../../../src/mqtt/routing/current-limits.ts'
+import { CurrentLimits } from '../../../../src/mqtt/routing/sessions/current-limits.ts'
 import type { Identity, SettingsPlugin } from '../../../../src/plugin/contract.ts'
 import { SettingsSource } from '../../../../src/tenant/index.ts'
 

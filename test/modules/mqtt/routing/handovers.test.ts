@@ -1,7 +1,7 @@
 import { beforeEach, expect, test, vi } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
 import type { TenantId } from '../../../../src/model/ids.ts'
-import { HANDOVERS, Handovers, HOLDS_MAX, type HoldList } from '../../../../src/mqtt/routing/handovers.ts'
+import { HANDOVERS, Handovers, HOLDS_MAX, type HoldList } from '../../../../src/mqtt/routing/waiting/handovers.ts'
 import type { Peers } from '../../../../src/rpc/index.ts'
 import { frozen, onChannel } from '../../../support/formats.ts'
 import { ManualClock } from '../../plugin/helpers.ts'

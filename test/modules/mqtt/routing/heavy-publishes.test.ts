@@ -2,9 +2,9 @@ import { expect, test } from 'vitest'
 import { Scheduler } from '../../../../src/base/scheduling/scheduler.ts'
 import { WriteWindow } from '../../../../src/kv/flow/write-window.ts'
 import type { TenantId } from '../../../../src/model/ids.ts'
-import { LIGHT_WRITES_MAX, SURPLUS_LIMIT } from '../../../../src/mqtt/routing/heavy-publishes.ts'
 import { PublishCompletion } from '../../../../src/mqtt/routing/publish-completion.ts'
-import { TenantBackpressure } from '../../../../src/mqtt/routing/tenant-backpressure.ts'
+import { LIGHT_WRITES_MAX, SURPLUS_LIMIT } from '../../../../src/mqtt/routing/waiting/heavy-publishes.ts'
+import { TenantBackpressure } from '../../../../src/mqtt/routing/waiting/tenant-backpressure.ts'
 import { World } from '../../../simulation/simulator/world.ts'
 
 const [A, B] = ['a', 'b'] as [TenantId, TenantId]

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import type { TenantId } from '../../../../src/model/ids.ts'
-import { Broadcast } from '../../../../src/mqtt/routing/broadcast.ts'
-import { CallQueues } from '../../../../src/mqtt/routing/call-queues.ts'
-import { type Entry, PublisherQueue } from '../../../../src/mqtt/routing/publisher-queue.ts'
-import { Wait } from '../../../../src/mqtt/routing/wait.ts'
+import { Broadcast } from '../../../../src/mqtt/routing/broadcast/broadcast.ts'
+import { CallQueues } from '../../../../src/mqtt/routing/waiting/call-queues.ts'
+import { type Entry, PublisherQueue } from '../../../../src/mqtt/routing/waiting/publisher-queue.ts'
+import { Wait } from '../../../../src/mqtt/routing/waiting/wait.ts'
 
 const TENANT = 'acme' as TenantId
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { TenantId } from '../../../../src/model/ids.ts'
-import { TenantBackpressure } from '../../../../src/mqtt/routing/tenant-backpressure.ts'
+import { TenantBackpressure } from '../../../../src/mqtt/routing/waiting/tenant-backpressure.ts'
 
 const [a, b] = ['a', 'b'] as [TenantId, TenantId]
 

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import { seededRandom } from '../../../../src/base/time/clock.ts'
 import type { TopicEntry } from '../../../../src/dist/index.ts'
 import type { TenantId } from '../../../../src/model/ids.ts'
-import { equalBytes, TopicCache } from '../../../../src/mqtt/routing/topic-cache.ts'
+import { equalBytes, TopicCache } from '../../../../src/mqtt/routing/lookup/topic-cache.ts'
 import { seeds } from '../../../simulation/simulator/seeds.ts'
 
 const entryOf = (tenant: TenantId, topic: string) => ({ tenant, topic, alive: true }) as TopicEntry
