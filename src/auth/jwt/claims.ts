@@ -6,11 +6,12 @@ import { parseUserLimits } from '../../tenant/user-limits.ts'
 import { type ClaimedLogin, refused } from '../identity.ts'
 import { ALL_PERMISSIONS } from '../none.ts'
 import { readGrant } from '../permissions-parser.ts'
+import { claimAt, textAt } from './claim-path.ts'
 import type { JwtOptions } from './options.ts'
 
 /** Builds a client's identity from the claims of a token whose signature and validity period are already verified. */
 export function readIdentity(payload: JWTPayload, clientId: string, options: JwtOptions): AuthResult {
-  const text = (claim: string) => textOf(payload, claim)
+  const text = (claim: string) => textAt(payload, claim)
   const tenant = options.tenantClaim === null ? DEFAULT_TENANT : text(options.tenantClaim)
   if (tenant === null || !isTenantName(tenant))
     return refused(0x87, `the token has no valid tenant in claim "${options.tenantClaim}"`)
@@ -22,17 +23,17 @@ export function readIdentity(payload: JWTPayload, clientId: string, options: Jwt
   const permissions =
     options.permissionsClaim === null
       ? ALL_PERMISSIONS
-      : readGrant(claimOf(payload, options.permissionsClaim) ?? {}, { tenant, user, clientId })
+      : readGrant(claimAt(payload, options.permissionsClaim) ?? {}, { tenant, user, clientId })
   if (typeof permissions === 'string') return refused(0x87, `the permissions in the token ${permissions}`)
   const attributes: Record<string, string> = {}
   for (const claim of options.attributeClaims) {
-    const value = claimOf(payload, claim)
+    const value = claimAt(payload, claim)
     if (value !== undefined) attributes[claim] = typeof value === 'string' ? value : JSON.stringify(value)
   }
   const owned = options.clientIdClaim !== null && { ownsClientId: true }
   const expiresAtMs = payload.exp === undefined ? null : (payload.exp + options.clockToleranceSeconds) * 1000
   try {
-    const claimed = options.limitsClaim ? claimOf(payload, options.limitsClaim) : undefined
+    const claimed = options.limitsClaim ? claimAt(payload, options.limitsClaim) : undefined
     const limits = parseUserLimits(claimed, (problem) => new Error(problem))
     return {
       result: 'accepted',
@@ -47,27 +48,8 @@ export function readIdentity(payload: JWTPayload, clientId: string, options: Jwt
 export function readClaimedLogin(payload: JWTPayload, options: JwtOptions): ClaimedLogin {
   const { tenantClaim, userClaim, clientIdClaim } = options
   return {
-    tenant: tenantClaim === null ? DEFAULT_TENANT : (textOf(payload, tenantClaim) ?? ''),
-    user: textOf(payload, userClaim) ?? '',
-    boundClientId: clientIdClaim === null ? null : textOf(payload, clientIdClaim),
+    tenant: tenantClaim === null ? DEFAULT_TENANT : (textAt(payload, tenantClaim) ?? ''),
+    user: textAt(payload, userClaim) ?? '',
+    boundClientId: clientIdClaim === null ? null : textAt(payload, clientIdClaim),
   }
-}
-
-function textOf(payload: JWTPayload, claim: string): string | null {
-  const value = claimOf(payload, claim)
-  return typeof value === 'string' || typeof value === 'number' ? String(value) : null
-}
-
-/**
- * Returns the claim with this exact name, which may be a URL with dots. Otherwise reads `a.b` as a path into nested
- * claims.
- */
-function claimOf(payload: JWTPayload, name: string): unknown {
-  if (Object.hasOwn(payload, name)) return payload[name]
-  let value: unknown = payload
-  for (const part of name.split('.')) {
-    if (typeof value !== 'object' || value === null || !Object.hasOwn(value, part)) return undefined
-    value = (value as Record<string, unknown>)[part]
-  }
-  return value
 }
