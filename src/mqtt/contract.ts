@@ -4,7 +4,7 @@ import type { ListConsumers } from './admission/index.ts'
 import type { AddressObserver, Metadata } from './lifecycle/exclusions.ts'
 import type { UserConnections } from './lifecycle/user-connections.ts'
 import type { CertificatesInUse } from './listener/certificate-reloader.ts'
-import type { Handoff, ListenerOptions } from './listener/index.ts'
+import type { ListenerOptions, SocketHandoff } from './listener/index.ts'
 import type { MemoryLimits } from './memory/controller.ts'
 import type { Barriers } from './routing/barriers.ts'
 import type { Services } from './services.ts'
@@ -50,7 +50,7 @@ export type MqttParts = Services<
   /**
    * Passes connections that the main process accepts to the node's worker processes. Absent if the node has no workers.
    */
-  handoff?: Handoff | undefined
+  handoff?: SocketHandoff | undefined
   /** Derives the secrets of TLS session tickets. If absent, a ticket works only in the process that issued it. */
   ticketSecrets?: () => Promise<Buffer[]>
   certificatesInUse?: CertificatesInUse | undefined

@@ -12,10 +12,10 @@ export type {
   AcceptedConnection,
   AcceptUpdate,
   CreditedAccept,
-  Handoff,
   ListenerOptions,
   ServerHandle,
   SharedListener,
+  SocketHandoff,
 } from './listener/index.ts'
 export { TenantTraffic } from './metrics/tenant-metrics.ts'
 export {

@@ -4,7 +4,7 @@ import type { Clock } from '../base/time/clock.ts'
 import type { Health } from '../cluster/health.ts'
 import type { Config, LoadedConfig } from '../config/index.ts'
 import type { NodeId } from '../model/ids.ts'
-import type { AcceptedConnection, Handoff, MqttParts, RedirectControl } from '../mqtt/index.ts'
+import type { AcceptedConnection, MqttParts, RedirectControl, SocketHandoff } from '../mqtt/index.ts'
 import type { CertificatesInUse } from '../mqtt/listener/certificate-reloader.ts'
 import type { ReloadResult } from '../services/config/routes.ts'
 import type { LeveledLogger } from '../telemetry/logging.ts'
@@ -32,7 +32,13 @@ export interface NodeContext {
   /** Stops the node after a failed disk write. If this is absent, the error is logged and the process exits. */
   onDiskFailure?: (error: Error) => void
   /** Set if this process is a worker, which serves client connections for the node `parent`. */
-  worker?: { index: number; parent: NodeId; ticketSecret: string; handoff: Handoff; damaged(detail: string): void }
+  worker?: {
+    index: number
+    parent: NodeId
+    ticketSecret: string
+    handoff: SocketHandoff
+    damaged(detail: string): void
+  }
 }
 
 /** The context that a running node gives its modules. Its log level can be changed at run time. */

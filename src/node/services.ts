@@ -420,7 +420,7 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
       const drained = running.map((service) => service.drain?.(msMax))
       await within(clock, msMax, Promise.all([inbox.leave(msMax), wills.settled(msMax), ...drained]))
       for (const service of running) service.stop?.()
-      router.handovers.stop()
+      router.clientIdHolds.stop()
       joined.stop()
       await inbox.close()
       await ranges.close()

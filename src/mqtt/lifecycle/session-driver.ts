@@ -41,13 +41,13 @@ import { SubscriptionHandler, type SubscriptionServices } from '../subscriptions
 import { Arrival, type ArrivalServices, type Arriving } from './arrival.ts'
 import { type AttachingClient, type AttachServices, attach, needsPresence } from './attach.ts'
 import { applyCertificate, toAuthRequest } from './auth-request.ts'
+import { ClosedPublisher, followEarlier, inputAfter, SETTLE_MS } from './closed-publisher.ts'
 import { isForTenantState } from './exclusions.ts'
-import { ClosedPublisher, followEarlier, inputAfter, SETTLE_MS } from './handover.ts'
 import type { LocalClients } from './local-clients.ts'
 import { offlineReason } from './offline-reason.ts'
 import type { QueueLimitUpdates } from './queue-limit-updates.ts'
 
-export { SETTLE_MS } from './handover.ts'
+export { SETTLE_MS } from './closed-publisher.ts'
 
 const NO_SUBSCRIPTIONS: readonly InboxSubscription[] = []
 /** The memory of a closed connection whose publishes outlast its session. No limit on connections counts it any more. */

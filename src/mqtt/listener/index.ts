@@ -34,11 +34,11 @@ import { type ListenerContext, OpenListener } from './listener.ts'
 export type { ServerHandle } from '../../base/io/node-internals/handles.ts'
 export type * from './contract.ts'
 export type { AcceptUpdate, CreditedAccept } from './credited-accept.ts'
-export type { AcceptedConnection, Handoff, SharedListener } from './handoff.ts'
 export { postponementMs } from './handshake.ts'
 export { Admission, type ListenerContext } from './listener.ts'
 export { ListenerMetrics } from './metrics.ts'
 export { ListenerPorts } from './ports.ts'
+export type { AcceptedConnection, SharedListener, SocketHandoff } from './socket-handoff.ts'
 export { type ListenerType, servesHttp } from './types.ts'
 
 /**

@@ -38,9 +38,9 @@ import type {
 import { CreditedAccept } from './credited-accept.ts'
 import { type BareConnection, type HandleAcceptor, HandleApplicant } from './handle-applicant.ts'
 import { HandleTransport } from './handle-transport.ts'
-import type { AcceptedConnection, Handoff, SharedListener } from './handoff.ts'
 import { type HandshakeFailure, type Origin, type Outcome, plainAddress } from './handshake.ts'
 import { ListeningSocket } from './listening-socket.ts'
+import type { AcceptedConnection, SharedListener, SocketHandoff } from './socket-handoff.ts'
 import { SocketTransport } from './socket-transport.ts'
 import { Stages } from './stages.ts'
 import { type ListenerType, usesTls } from './types.ts'
@@ -93,7 +93,7 @@ export interface ListenerContext extends StageContext {
    * Set if the node's main process passes accepted connections to worker processes. If omitted, this process both
    * accepts and serves them.
    */
-  handoff?: Handoff | undefined
+  handoff?: SocketHandoff | undefined
   /** Interval between checks for changed certificate files. Default 10 s. */
   certificateCheckMs?: number
   certificatesInUse?: CertificatesInUse | undefined
@@ -323,7 +323,7 @@ export class OpenListener implements Listener {
     if (handoff?.role === 'accepts') handoff.share(this.#shared(this.#socket))
   }
 
-  #acceptOnCredit({ register, notify }: Extract<Handoff, { role: 'adopts' }>): void {
+  #acceptOnCredit({ register, notify }: Extract<SocketHandoff, { role: 'adopts' }>): void {
     const { clock, pace = immediately } = this.#context
     const { name, backlog } = this.#options
     // The main process has applied the limits when it gave the credit.

@@ -55,7 +55,7 @@ import { CurrentLimits, type CurrentLimitsParts } from './sessions/current-limit
 import { isLargeFanout } from './sessions/listed-sessions.ts'
 import { CallQueues } from './waiting/call-queues.ts'
 import { CalledPublish } from './waiting/called-publish.ts'
-import { Handovers } from './waiting/handovers.ts'
+import { ClientIdHolds } from './waiting/client-id-holds.ts'
 import { SURPLUS_LIMIT } from './waiting/heavy-publishes.ts'
 import type { QueueStage } from './waiting/queued-publish.ts'
 import { Wait } from './waiting/wait.ts'
@@ -98,7 +98,7 @@ export class Router {
   /** Each tenant's surplus writes in flight: see `heavy-publishes.ts`. */
   readonly heavy: WriteWindow
   readonly calls = new CallQueues()
-  readonly handovers: Handovers
+  readonly clientIdHolds: ClientIdHolds
   readonly queueStage: QueueStage
   /** Checks a message that a rule made against the tenant's settings. */
   readonly checkRuled: RuleRunner['check']
@@ -128,7 +128,9 @@ export class Router {
     })
     this.broadcasts = new SessionBroadcasts(parts)
     const { clock, hlc, events, table } = parts
-    this.handovers = new Handovers(clock, parts.cluster, (tenant, clientId) => this.calls.hold(tenant, clientId))
+    this.clientIdHolds = new ClientIdHolds(clock, parts.cluster, (tenant, clientId) =>
+      this.calls.hold(tenant, clientId),
+    )
     this.queueStage = { router: this, clock, hlc, events, quotas: table.quotas, arrivals: 0, isStopping: false }
     this.#dispatcher = new Dispatcher(parts, this, this.heavy)
     this.#rulings = new RulingRouter(this.#rules, this.#dispatcher, this)

@@ -7,7 +7,7 @@ import { ordinaryPaths } from '../../base/text/pinned-paths.ts'
 import type { Health } from '../../cluster/health.ts'
 import type { Config } from '../../config/index.ts'
 import type { NodeId } from '../../model/ids.ts'
-import type { Handoff, MqttOptions, MqttServer } from '../../mqtt/index.ts'
+import type { MqttOptions, MqttServer, SocketHandoff } from '../../mqtt/index.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
 import type { LogLevels } from '../../services/maintenance/log-levels.ts'
 import type { WorkerControl } from '../contract.ts'
@@ -24,7 +24,7 @@ import { hasCurrentMetadata, type NodeParts, type StorageParts } from './parts.t
 export interface NodeWorkers {
   /** The node's worker processes. Null if none are configured, or if this process is itself a worker. */
   pool: WorkerPool | null
-  handoff: Handoff | undefined
+  handoff: SocketHandoff | undefined
   /**
    * Each worker process is a cluster member. Returns the ids of workers from earlier runs that are no longer used, but
    * have not been removed from the cluster yet.
@@ -82,7 +82,7 @@ export function openWorkers(
     clock,
     log,
   })
-  const handoff: Handoff = {
+  const handoff: SocketHandoff = {
     role: 'accepts',
     dispatch: (connection) => pool.dispatch(connection),
     isFull: (open) => pool.isMainFull(open),

@@ -35,7 +35,7 @@ export interface HoldList {
 }
 
 /** The response is the first live id that the receiver lacks, or null. Needs the feature gate `publisher-queues`. */
-export const HANDOVERS: RequestChannel<HoldList, { lacks: number | null }> = {
+export const CLIENT_ID_HOLDS: RequestChannel<HoldList, { lacks: number | null }> = {
   type: 'request',
   number: CHANNEL.handovers,
   name: 'handovers',
@@ -45,7 +45,7 @@ export const HANDOVERS: RequestChannel<HoldList, { lacks: number | null }> = {
   answer: jsonCodec(),
 }
 
-export type HandoverCluster = Omit<LiveBarrierCluster, 'whenArrived' | 'watchAlive'>
+export type HoldCluster = Omit<LiveBarrierCluster, 'whenArrived' | 'watchAlive'>
 /** Makes a client id's will and publishes wait in this process. Returns the function that ends the wait. */
 type StartHold = (tenant: TenantId, clientId: string) => () => void
 type Timers = Pick<Clock, 'after' | 'monotonic'>
@@ -65,9 +65,9 @@ interface Peer {
 }
 
 /** Announces this process's holds to the others, and applies theirs. */
-export class Handovers {
+export class ClientIdHolds {
   readonly #clock: Timers
-  readonly #cluster: HandoverCluster | undefined
+  readonly #cluster: HoldCluster | undefined
   readonly #received: ReceivedHolds
   readonly #unwatch: (() => void) | undefined
   readonly #peers = new Map<string, Peer>()
@@ -77,12 +77,12 @@ export class Handovers {
   #nextId = 1
 
   /** @param cluster absent if there are no other nodes */
-  constructor(clock: Timers, cluster: HandoverCluster | undefined, hold: StartHold) {
+  constructor(clock: Timers, cluster: HoldCluster | undefined, hold: StartHold) {
     this.#clock = clock
     this.#cluster = cluster
     this.#received = new ReceivedHolds(clock, hold)
     this.#unwatch = cluster?.watchPublishers((nodes) => this.#setPeers(nodes))
-    cluster?.peers.handleRequests(HANDOVERS, (list, call) => {
+    cluster?.peers.handleRequests(CLIENT_ID_HOLDS, (list, call) => {
       if (isValid(list)) call.answer({ lacks: this.#received.apply(call.from, list) })
       else call.fail(new BrokerError('INVALID_ARGUMENT', 'Cannot hold publishes back: the list of holds is malformed'))
     })
@@ -167,7 +167,7 @@ export class Handovers {
     }
     peer.isBehind = false
     peer.isInFlight = true
-    peers.request(peer.node, HANDOVERS, list, { deadlineMs: RENEW_MS }, (_, response) => {
+    peers.request(peer.node, CLIENT_ID_HOLDS, list, { deadlineMs: RENEW_MS }, (_, response) => {
       if (this.#peers.get(peer.node) !== peer) return
       peer.isInFlight = false
       if (response === null) {
@@ -193,7 +193,7 @@ export class Handovers {
   }
 
   #isReachable(node: NodeId): boolean {
-    return this.#cluster!.peers.linkState(node, HANDOVERS.kind) !== 'waiting' && !this.#cluster!.isSkipped?.(node)
+    return this.#cluster!.peers.linkState(node, CLIENT_ID_HOLDS.kind) !== 'waiting' && !this.#cluster!.isSkipped?.(node)
   }
 }
 

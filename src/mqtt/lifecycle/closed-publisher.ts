@@ -14,7 +14,7 @@ import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { ReadControl } from '../connection/read-control.ts'
 import type { Inbound } from '../inbound/inbound.ts'
-import { ANNOUNCE_MS_MAX } from '../routing/waiting/handovers.ts'
+import { ANNOUNCE_MS_MAX } from '../routing/waiting/client-id-holds.ts'
 import type { Services } from '../services.ts'
 import type { Initiator } from '../session/effects.ts'
 
@@ -36,7 +36,7 @@ const BLAMELESS: readonly number[] = [
 ]
 const EXPELLED: readonly number[] = [REASON.NOT_AUTHORIZED, REASON.BANNED, REASON.ADMINISTRATIVE_ACTION]
 
-type HandoverServices = Services<'clients' | 'clock' | 'inbox' | 'router'>
+type ClosedServices = Services<'clients' | 'clock' | 'inbox' | 'router'>
 type Client = Pick<ClientInfo, 'tenant' | 'clientId' | 'session'>
 
 /**
@@ -53,7 +53,7 @@ export function inputAfter(close: { initiator: Initiator; reasonCode: number }):
 export class ClosedPublisher {
   /** Set if the session was released before they had finished. */
   finished: Promise<void> | null = null
-  readonly #services: HandoverServices
+  readonly #services: ClosedServices
   readonly #client: Client
   readonly #inbound: Inbound
   readonly #routed: Promise<void> | null
@@ -62,7 +62,7 @@ export class ClosedPublisher {
   #hasDisconnected = false
 
   /** @param routed resolves when they have left the client's queue, and is null if they have */
-  constructor(services: HandoverServices, client: Client, inbound: Inbound, routed: Promise<void> | null) {
+  constructor(services: ClosedServices, client: Client, inbound: Inbound, routed: Promise<void> | null) {
     this.#services = services
     this.#client = client
     this.#inbound = inbound
@@ -98,7 +98,8 @@ export class ClosedPublisher {
     this.#inbound.handOver()
     this.finished = routed.then(() => this.#settle(true))
     void this.finished.then(router.calls.hold(tenant, clientId))
-    await (router.handovers.announce(tenant, clientId, this.finished) ?? (keepsWill ? this.#cutShort(routed) : null))
+    await (router.clientIdHolds.announce(tenant, clientId, this.finished) ??
+      (keepsWill ? this.#cutShort(routed) : null))
   }
 
   /**
@@ -129,7 +130,7 @@ export class ClosedPublisher {
  * "online" message must not overtake "offline". While a will is being published, its other packets wait too.
  */
 export function followEarlier(
-  { router, inbox }: HandoverServices,
+  { router, inbox }: ClosedServices,
   client: Client,
   connection: ReadControl & { readonly takesPublishes: boolean },
   inbound: Inbound,

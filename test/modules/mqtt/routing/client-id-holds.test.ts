@@ -1,7 +1,12 @@
 import { beforeEach, expect, test, vi } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
 import type { TenantId } from '../../../../src/model/ids.ts'
-import { HANDOVERS, Handovers, HOLDS_MAX, type HoldList } from '../../../../src/mqtt/routing/waiting/handovers.ts'
+import {
+  CLIENT_ID_HOLDS,
+  ClientIdHolds,
+  HOLDS_MAX,
+  type HoldList,
+} from '../../../../src/mqtt/routing/waiting/client-id-holds.ts'
 import type { Peers } from '../../../../src/rpc/index.ts'
 import { frozen, onChannel } from '../../../support/formats.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
@@ -43,7 +48,7 @@ class Network {
       linkState: (to: string) => (this.down.has(to) ? 'waiting' : 'open'),
       handleRequests: (_: unknown, handler: never) => this.handlers.set(node, handler),
       request: (to: string, _: unknown, list: HoldList, { deadlineMs }: { deadlineMs: number }, done: Respond) => {
-        this.bytes += HANDOVERS.request.bytes(list)
+        this.bytes += CLIENT_ID_HOLDS.request.bytes(list)
         if (this.cut.has(to)) return clock.after(deadlineMs, () => done(new BrokerError('TIMEOUT', 'Lost'), null))
         const answer = (response: unknown) => clock.after(1, () => done(null, response))
         return clock.after(1, () => this.handlers.get(to)!(list, { from: node, answer }))
@@ -55,7 +60,7 @@ class Network {
       return () => {}
     }
     const cluster = { peers, incarnation: ++this.#incarnation, isOpen: () => this.isOpen, watchPublishers }
-    const handovers = new Handovers(clock, cluster, (_, clientId) => {
+    const clientIdHolds = new ClientIdHolds(clock, cluster, (_, clientId) => {
       held.push(clientId)
       log.push(`+${clientId}`)
       return () => {
@@ -67,10 +72,10 @@ class Network {
     const announce = (clientId: string) => {
       const hold = { isConfirmed: false, end: () => {}, fail: () => {} }
       const until = new Promise<void>((end, fail) => Object.assign(hold, { end, fail }))
-      void handovers.announce(TENANT, clientId, until)!.then(() => Object.assign(hold, { isConfirmed: true }))
+      void clientIdHolds.announce(TENANT, clientId, until)!.then(() => Object.assign(hold, { isConfirmed: true }))
       return hold
     }
-    return { handovers, held, log, announce }
+    return { clientIdHolds, held, log, announce }
   }
 }
 type Respond = (error: BrokerError | null, response: unknown) => void
@@ -80,13 +85,13 @@ function three() {
   return { network, a: network.start('a'), b: network.start('b'), c: network.start('c') }
 }
 
-frozen<HoldList>('a list of holds', onChannel(HANDOVERS.request), {
+frozen<HoldList>('a list of holds', onChannel(CLIENT_ID_HOLDS.request), {
   list: [
     { incarnation: 7, live: [2, 1], added: [[3, TENANT, 'c1']] },
     '{"incarnation":7,"live":[2,1],"added":[[3,"t","c1"]]}',
   ],
 })
-frozen('the response to a list of holds', onChannel(HANDOVERS.answer), {
+frozen('the response to a list of holds', onChannel(CLIENT_ID_HOLDS.answer), {
   complete: [{ lacks: null }, '{"lacks":null}'],
   incomplete: [{ lacks: 2 }, '{"lacks":2}'],
 })
@@ -119,15 +124,17 @@ test('two holds of one client id leave no gap', async () => {
 })
 
 test('nothing is announced while the gate is closed, or beyond the limit', async () => {
-  await expect(new Handovers(clock, undefined, () => () => {}).announce(TENANT, 'x', NEVER)).resolves.toBeUndefined()
+  await expect(
+    new ClientIdHolds(clock, undefined, () => () => {}).announce(TENANT, 'x', NEVER),
+  ).resolves.toBeUndefined()
   const network = new Network()
-  const { handovers } = network.start('a')
+  const { clientIdHolds } = network.start('a')
   network.isOpen = false
-  expect(handovers.announce(TENANT, 'x', NEVER)).toBeNull()
+  expect(clientIdHolds.announce(TENANT, 'x', NEVER)).toBeNull()
   network.isOpen = true
-  await Promise.all(Array.from({ length: HOLDS_MAX - 1 }, () => handovers.announce(TENANT, 'x', NEVER)))
-  await expect(handovers.announce(TENANT, 'x', NEVER)).resolves.toBeUndefined()
-  expect(handovers.announce(TENANT, 'x', NEVER)).toBeNull()
+  await Promise.all(Array.from({ length: HOLDS_MAX - 1 }, () => clientIdHolds.announce(TENANT, 'x', NEVER)))
+  await expect(clientIdHolds.announce(TENANT, 'x', NEVER)).resolves.toBeUndefined()
+  expect(clientIdHolds.announce(TENANT, 'x', NEVER)).toBeNull()
 })
 
 test('an announcement waits for a silent process until its timeout, and not for one whose link is down', async () => {
@@ -185,7 +192,7 @@ test('the holds of a new incarnation replace those with the same ids', async () 
   const { network, a, b } = three()
   a.announce('x')
   await pass(10)
-  a.handovers.stop()
+  a.clientIdHolds.stop()
   network.start('a').announce('y')
   await pass(10)
   expect(b.held).toEqual(['y'])
@@ -195,10 +202,10 @@ test('a stopped process holds nothing, and its own holds end with their lease', 
   const { a, b, c } = three()
   a.announce('x')
   await pass(10)
-  c.handovers.stop()
+  c.clientIdHolds.stop()
   await pass(2_000)
   expect([b.held, c.held]).toEqual([['x'], []])
-  a.handovers.stop()
+  a.clientIdHolds.stop()
   await pass(3_100)
   expect([b.held, clock.pending]).toEqual([[], 0])
 })

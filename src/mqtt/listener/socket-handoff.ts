@@ -35,7 +35,7 @@ export interface SharedListener {
   release(): void
 }
 
-export type Handoff =
+export type SocketHandoff =
   /**
    * The mode of the listeners in a node's main process. They bind the ports, accept connections and apply the
    * connection limits. `dispatch` then chooses the process that serves each connection. `isFull` gets the node's open
