@@ -1016,4 +1016,14 @@ export const HARD_PROGRAMS: HardProgram[] = [
       c connect will=t/b qos=1 retain
       c leave how=close`,
   },
+  {
+    kind: 'batch out of order',
+    cause: 'a batch whose parts take two links to a session loses its order within one delivered QoS',
+    program: `
+      cluster workers=2 diskMs=1
+      a connect session=600 at=1
+      a subscribe topic=t/a
+      a subscribe topic=t/b qos=1
+      http batch topic=t/a,t/b qos=1 count=20`,
+  },
 ]

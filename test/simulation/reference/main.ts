@@ -155,9 +155,10 @@ async function replay(venue: Venue, path: string): Promise<string[]> {
   return await printOutcome(venue, read, outcome)
 }
 
-async function printOutcome(venue: Venue, run: Case, { history, differences }: Outcome): Promise<string[]> {
+async function printOutcome(venue: Venue, run: Case, { history, differences, excuses }: Outcome): Promise<string[]> {
   console.log(`${printHistory(history)}\n`)
   for (const { kind, client, detail } of differences) console.log(`${kind}: ${client} ${detail}`)
+  for (const excuse of excuses) console.log(`excused: ${excuse}`)
   if (differences.length === 0) console.log('no difference')
   const kinds = [...new Set(differences.map(({ kind }) => kind))]
   await printShrunk(venue, run, kinds)
@@ -170,10 +171,13 @@ async function printShrunk(venue: Venue, run: Case, kinds: string[]): Promise<vo
     console.log(`\n    # ${kind}\n${printCase(await shrinkCase(venue, run, kind, tries)).replace(/^/gm, '    ')}`)
 }
 
-function printPaths({ crossings, excused }: Report): void {
+function printPaths({ crossings, excused, excusedByChecker }: Report): void {
   const counts = Object.entries(crossings)
   const list = (entries: [string, number][]) => entries.map(([name, count]) => `${name} ${count}`).join(', ') || 'none'
   console.log(`programs that a limit or a broken statement excuses: ${list(Object.entries(excused))}`)
+  console.log('programs in which the checker has used an excuse:')
+  for (const [name, count] of Object.entries(excusedByChecker).sort(([, a], [, b]) => b - a))
+    console.log(`${String(count).padStart(6)}  ${name}`)
   if (counts.length === 0) return
   console.log(`thresholds crossed: ${list(counts.filter(([, count]) => count > 0))}`)
   console.log(`never crossed: ${counts.flatMap(([name, count]) => (count === 0 ? name : [])).join(', ') || 'none'}`)

@@ -17,7 +17,7 @@ export const DEFAULTS = {
   /** A will's topic. It takes `qos`, `retain`, `expiry` and `delay` from its step. */
   will: '',
   how: 'disconnect' as 'disconnect' | 'close' | 'reset',
-  /** Topics or filters, separated by commas. Several messages take the topics in turn. */
+  /** Topics or filters, separated by commas. Several messages take the topics in turn, with their number in place of a `*`. */
   topic: '',
   qos: 0 as QoS,
   retain: false,

@@ -1,6 +1,6 @@
 /** Runs one program against a target, and checks what its clients saw. */
 import { Client, type Options, pendingExchange, type Stage } from './client.ts'
-import { check } from './model/check.ts'
+import { check, type Verdict } from './model/check.ts'
 import type { Difference, History, Publish, Timing } from './model/history.ts'
 import { Run } from './model/run.ts'
 import { destinationOf, type Message } from './model/session.ts'
@@ -18,10 +18,13 @@ export interface Conditions {
   isExpected?(kind: string, history: History): boolean
 }
 
-export interface Outcome {
+export interface Outcome extends Verdict {
   history: History
-  differences: Difference[]
+  /** Names each payload by its step and its number in that step. Unlike the payload, that is the same in every run. */
+  labels: Map<string, string>
 }
+
+type Numbered = Step & Fields & { number: number }
 
 /** A program goes on after this time without a response. That changes what is concurrent, but not what is right. */
 const STEP_MS_MAX = 3_000
@@ -63,6 +66,7 @@ class Runner {
   readonly #pending: Promise<unknown>[] = []
   /** The topics whose retained message has been deleted. A deletion has no payload, so only its topic can name it. */
   readonly #deleted = new Set<string>()
+  readonly #labels = new Map<string, string>()
   #messages = 0
   #crowd = 0
   #lastPacketMs = 0
@@ -82,19 +86,20 @@ class Runner {
 
   async run(): Promise<Outcome> {
     const chains = new Map<string, Promise<void>>()
-    for (const step of this.#program.steps) {
-      const chain = (chains.get(step.who) ?? Promise.resolve()).then(() => this.#take({ ...DEFAULTS, ...step }))
+    for (const [i, step] of this.#program.steps.entries()) {
+      const numbered = { ...DEFAULTS, ...step, number: i + 1 }
+      const chain = (chains.get(step.who) ?? Promise.resolve()).then(() => this.#take(numbered))
       chains.set(step.who, chain)
       if ((step.wait ?? DEFAULTS.wait) === 'all') await chain
     }
     await Promise.all([...chains.values(), ...this.#pending])
-    const differences = await this.#finish()
+    const verdict = await this.#finish()
     const history = structuredClone(this.#stage.history)
     await this.#cleanUp()
-    return { history, differences }
+    return { history, labels: this.#labels, ...verdict }
   }
 
-  async #take(step: Step & Fields): Promise<void> {
+  async #take(step: Numbered): Promise<void> {
     const { target } = this.#stage
     switch (step.does) {
       case 'sleep':
@@ -115,7 +120,7 @@ class Runner {
     }
   }
 
-  async #act(client: Client, step: Step & Fields): Promise<void> {
+  async #act(client: Client, step: Numbered): Promise<void> {
     if (step.does === 'connect') return await this.#connect(client, this.#optionsOf(step))
     if (step.does === 'leave') return await client.leave(step.how)
     if (step.does === 'resume') return client.resume()
@@ -149,15 +154,18 @@ class Runner {
     return Promise.race([work, this.#stage.target.sleep(STEP_MS_MAX)])
   }
 
-  #message({ topic: topics, qos, retain, empty, expiry, delay, bytes }: Fields, publisher: string, i: number): Message {
+  #message(step: Numbered, publisher: string, i: number): Message {
+    const { topic: topics, qos, retain, empty, expiry, delay, bytes, number } = step
     const all = topics.split(',')
-    const sentTopic = all[i % all.length]!
+    const sentTopic = all[i % all.length]!.replace('*', String(i + 1))
     const { topic } = destinationOf(sentTopic, this.#program.settings)
     const isDeletion = empty && retain && !this.#deleted.has(topic)
     if (isDeletion) this.#deleted.add(topic)
+    const payload = isDeletion ? '' : `m${++this.#messages}`.padEnd(bytes, '.')
+    if (!isDeletion) this.#labels.set(payload, `message ${i + 1} of step ${number}`)
     return {
       topic: delay > 0 ? `$delayed/${delay}/${sentTopic}` : sentTopic,
-      payload: isDeletion ? '' : `m${++this.#messages}`.padEnd(bytes, '.'),
+      payload,
       qos,
       retain,
       expirySeconds: expiry || Infinity,
@@ -170,7 +178,7 @@ class Runner {
     return this.#clients.get(id)!
   }
 
-  #optionsOf(step: Step & Fields): Options {
+  #optionsOf(step: Numbered): Options {
     const { at, version, session, receiveMaximum, will, who } = step
     const { expiry, delay } = version === 5 ? step : DEFAULTS
     const message = will === '' ? null : this.#message({ ...step, topic: will, empty: false, delay: 0, expiry }, who, 0)
@@ -216,7 +224,7 @@ class Runner {
   }
 
   /** Creates persistent sessions that subscribe and go offline. They return at the end, and are judged like any other. */
-  async #gatherCrowd(step: Step & Fields): Promise<void> {
+  async #gatherCrowd(step: Numbered): Promise<void> {
     const members = Array.from({ length: step.count }, () => this.#client(`${step.who}${++this.#crowd}`))
     await inWaves(members, async (client, at) => {
       await this.#connect(client, { ...CLEAN, at, sessionSeconds: CROWD_SECONDS })
@@ -225,7 +233,7 @@ class Runner {
     })
   }
 
-  async #batch(step: Fields): Promise<void> {
+  async #batch(step: Numbered): Promise<void> {
     const { tenant, history, nodes, tick } = this.#stage
     const requests = Array.from({ length: step.count }, (_, i): Publish => {
       return { type: 'publish', message: this.#message(step, '', i), repeats: null, ...pendingExchange(tick()) }
@@ -239,7 +247,7 @@ class Runner {
   }
 
   /** Lets every client take what waits for it, and checks the history until no difference can go away by waiting. */
-  async #finish(): Promise<Difference[]> {
+  async #finish(): Promise<Verdict> {
     const { target, history, tick } = this.#stage
     const clients = [...this.#clients.values()]
     const isStalled = history.connections.some(({ stalls }) => stalls.some(({ untilMs }) => untilMs === Infinity))
@@ -268,12 +276,12 @@ class Runner {
       history.settledMs = tick()
       await this.#audit()
       history.endMs = tick()
-      const differences = check(history)
+      const verdict = check(history)
       // On a real clock, a rate quota can take longer than that. The limit then counts from the last new message.
       const { size } = new Set(history.connections.flatMap(({ arrivals }) => arrivals).map(({ payload }) => payload))
       if (timing === null && size > delivered) untilMs = Math.max(untilMs, tick() + waitMsMax)
       delivered = size
-      if (tick() > untilMs || !differences.some(mayPass)) return differences
+      if (tick() > untilMs || !verdict.differences.some(mayPass)) return verdict
     }
   }
 
@@ -285,7 +293,7 @@ class Runner {
     await auditor.leave('disconnect')
     history.connections = history.connections.filter(({ client }) => client !== AUDITOR)
     await this.#connect(auditor, CLEAN)
-    await this.#act(auditor, { ...DEFAULTS, who: AUDITOR, does: 'subscribe', topic: 't/#', qos: 1 })
+    await this.#act(auditor, { ...DEFAULTS, number: 0, who: AUDITOR, does: 'subscribe', topic: 't/#', qos: 1 })
     await this.#quiet(QUIET_MS)
   }
 

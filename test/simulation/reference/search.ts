@@ -21,6 +21,8 @@ export interface Report {
   findings: Map<string, Finding[]>
   /** The numbers of programs with a difference that a stated limit or a broken statement explains. */
   excused: Record<string, number>
+  /** The numbers of programs in which the checker has used each of its own excuses. */
+  excusedByChecker: Record<string, number>
   crossings: Record<string, number>
 }
 
@@ -29,7 +31,13 @@ export const BROADCAST = ', with a broadcast'
 
 export const PLAIN_SHAPE: Shape = { nodes: 1, workers: 0, diskMs: 5, clientMs: 5, thresholds: {} }
 
-export const newReport = (): Report => ({ programs: 0, findings: new Map(), excused: {}, crossings: {} })
+export const newReport = (): Report => ({
+  programs: 0,
+  findings: new Map(),
+  excused: {},
+  excusedByChecker: {},
+  crossings: {},
+})
 
 /** Runs one program, and counts what it crossed. A difference that a crossed limit explains is counted, and left out. */
 export async function judge(
@@ -40,7 +48,9 @@ export async function judge(
 ): Promise<Outcome> {
   const before = await target.crossings()
   const isExpected = (kind: string, history: History) => !!(venue.isKnown?.(kind) || venue.explain?.(history))
-  const { history, differences } = await runProgram(target, program, { ...venue.conditions(shape), isExpected })
+  const outcome = await runProgram(target, program, { ...venue.conditions(shape), isExpected })
+  const { history, differences, excuses } = outcome
+  for (const excuse of excuses) report.excusedByChecker[excuse] = (report.excusedByChecker[excuse] ?? 0) + 1
   const limits: ThresholdName[] = []
   for (const [name, count] of Object.entries(await target.crossings()) as [ThresholdName, number][]) {
     report.crossings[name] = (report.crossings[name] ?? 0) + count - before[name]!
@@ -54,7 +64,7 @@ export async function judge(
     report.excused[excuse] = (report.excused[excuse] ?? 0) + 1
   const unexplained = differences.filter((each) => excuseOf(each) === undefined)
   return {
-    history,
+    ...outcome,
     differences: unexplained.map((each) => (isBroadcast ? { ...each, kind: each.kind + BROADCAST } : each)),
   }
 }

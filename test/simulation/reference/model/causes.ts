@@ -1,7 +1,7 @@
 /** Finds the ways in which the model could have sent each message that a client received. */
 import { comesFirst, type Published, precedes } from './events.ts'
 import { type Arrival, endingMs } from './history.ts'
-import { mayBeDropped, mayNotBeRetained } from './limits.ts'
+import { mayBeDropped, mayNotBeRetained, NOT_RETAINED } from './limits.ts'
 import { isSame, type Run } from './run.ts'
 import { type Copy, copyFor, isShared, liveCopy, matches, matching, retainedCopy, wantsRetained } from './session.ts'
 import type { Change, State, Subscriber } from './subscriber.ts'
@@ -14,6 +14,8 @@ export interface Cause {
   change?: Change
   /** True if the message may have been sent before, on a connection that has ended. */
   isRepeat?: boolean
+  /** True for a copy at QoS 0 that was made for an earlier connection. */
+  wasInTransit?: boolean
   copy: Copy
   /** The model sends at most one message for each slot. */
   slot: string
@@ -57,7 +59,13 @@ function liveCauses(run: Run, subscriber: Subscriber, arrival: Arrival, message:
     if (copy === null) return []
     const separate = run.history.isAnyBroker ? matching(state, message) : []
     return [
-      { message, way: 'live', copy, slot: `${slot} ${separate[0]?.filter}` },
+      {
+        message,
+        way: 'live',
+        copy,
+        slot: `${slot} ${separate[0]?.filter}`,
+        wasInTransit: !reaches(subscriber, state, arrival),
+      },
       ...separate.map((own) => ({
         message,
         way: 'live',
@@ -95,7 +103,7 @@ export function isReplacedBefore(run: Run, message: Published, change: Change): 
       later.payload !== message.payload &&
       comesFirst(message, later) &&
       precedes(later, change) &&
-      !mayNotBeRetained(run, later),
+      !run.excuse(NOT_RETAINED, mayNotBeRetained(run, later)),
   )
 }
 

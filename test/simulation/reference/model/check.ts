@@ -6,8 +6,14 @@ import { checkConnections, checkRefusals } from './responses.ts'
 import { Run } from './run.ts'
 import { checkGroupCopies, explainArrivals } from './surplus.ts'
 
-/** Returns everything in a history that a broker which does one thing at a time could not have done. */
-export function check(history: History): Difference[] {
+export interface Verdict {
+  /** Everything in the history that a broker which does one thing at a time could not have done, and nothing excuses. */
+  differences: Difference[]
+  /** The freedoms, limits and gaps of the checker that have excused something. */
+  excuses: string[]
+}
+
+export function check(history: History): Verdict {
   const run = new Run(history)
   const bySubscriber = run.subscribers.map((subscriber) => {
     const deliveries = explainArrivals(run, subscriber)
@@ -24,5 +30,5 @@ export function check(history: History): Difference[] {
   checkAgreement(run, bySubscriber)
   checkRefusals(run)
   checkQuotas(run, bySubscriber)
-  return run.differences
+  return { differences: run.differences, excuses: [...run.excuses] }
 }

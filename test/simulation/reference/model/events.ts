@@ -66,6 +66,10 @@ export function comesFirst(a: Published, b: Published): boolean {
   return a.origin !== 'will' && isOneSeries(a, b)
 }
 
+/** A batch keeps its order within one delivered QoS. Across QoS, it has the freedom of a connection. */
+export const mayReorderBatch = (a: Published, qosOfA: number, b: Published, qosOfB: number): boolean =>
+  a.origin === 'http' && a.line === b.line && qosOfA !== qosOfB && !isOneSeries(a, b)
+
 const isOneSeries = (a: Published, b: Published): boolean =>
   a.publisher === b.publisher && a.sentTopic === b.sentTopic && a.qos === b.qos
 

@@ -46,23 +46,17 @@ function perhapsInGroups(run: Run, event: Event, groups = run.groups): Published
 const bytesOf = (messages: Published[], overhead: number): number =>
   messages.reduce((sum, { payload }) => sum + payload.length + overhead, 0)
 
-export function mayLackBytes(run: Run, event: Event & { payload?: string }): boolean {
+/** Whether the bytes in the tenant's queues can have reached its quota, with the event's own copies. */
+function mayLackBytes(run: Run, event: Event & { payload?: string }): boolean {
   const { persistentSessionBytesMax } = run.history.settings
   if (persistentSessionBytesMax === undefined) return false
-  // While the load changes, a node's share of the quota may be too small.
-  const isRecent = (each: Published) =>
-    each !== event &&
-    each.qos > 0 &&
-    each.sentMs < event.doneMs &&
-    each.sentMs + adaptationOf(run.history) > event.sentMs
-  if (
-    run.history.connections.some(({ process }, _, [first]) => process === null || process !== first!.process) &&
-    run.possible.some(isRecent)
-  )
-    return true
-  const queues = [...run.subscribers.map((each) => perhapsQueued(run, each, event)), ...perhapsInGroups(run, event)]
+  const sessions = run.subscribers.filter(({ connections }) => connections.some(isStored))
+  const queues = [...sessions.map((each) => perhapsQueued(run, each, event)), ...perhapsInGroups(run, event)]
+  // A new copy counts as stored, and as a write in flight until its process has reported the end of that write.
+  const inFlight = queues.flat().filter(({ doneMs }) => doneMs + adaptationOf(run.history) > event.sentMs)
   const ownBytes = queues.length * ((event.payload?.length ?? 0) + OVERHEAD_BYTES)
-  return (bytesOf(queues.flat(), OVERHEAD_BYTES) + ownBytes) * ACCURACY > persistentSessionBytesMax
+  const bytes = bytesOf(queues.flat(), OVERHEAD_BYTES) + bytesOf(inFlight, 0) + ownBytes
+  return bytes * ACCURACY > persistentSessionBytesMax
 }
 
 /** A tenant whose queues are at their quota gets no new persistent session. */
@@ -118,6 +112,8 @@ function mayLackTopics(run: Run, message: Published): boolean {
   return message.retain && message.payload !== '' && isFull
 }
 
+export const NOT_RETAINED = 'not retained at a quota'
+
 /**
  * A message that cannot be refused is delivered, but not retained, while the store is full. Under the policy `refuse`, a
  * delayed one waits for as long as the queues are at their quota.
@@ -141,9 +137,15 @@ function mayMeetFullQueue(run: Run, message: Published): boolean {
   return queues.some(({ length }) => length >= queueMessagesMax)
 }
 
-export function mayBeRefused(run: Run, message: Published): boolean {
+/** Whether a limit excuses the refusal of a publish. */
+export function excuseRefusal(run: Run, message: Published): boolean {
   const { inboundMessagesPerSecondMax, persistentFanoutBytesPerSecondMax } = run.history.settings
   // Above a rate, a client is slowed down, but a call is refused.
-  if (message.publisher === '' && (inboundMessagesPerSecondMax ?? persistentFanoutBytesPerSecondMax)) return true
-  return mayMeetFullQueue(run, message) || mayLackBytes(run, message) || mayLackTopics(run, message)
+  const hasRate = (inboundMessagesPerSecondMax ?? persistentFanoutBytesPerSecondMax) !== undefined
+  return (
+    run.excuse('refused at a full queue', mayMeetFullQueue(run, message)) ||
+    run.excuse('refused at the quota of queued bytes', mayLackBytes(run, message)) ||
+    run.excuse('refused at the quota of retained topics', mayLackTopics(run, message)) ||
+    run.excuse('call refused under a rate', message.publisher === '' && hasRate)
+  )
 }

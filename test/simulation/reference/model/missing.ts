@@ -1,9 +1,9 @@
 /** Every message that all of a subscriber's possible states match arrives, and in time. */
 import { type Cause, type Delivery, isMember, isReplacedBefore } from './causes.ts'
-import { comesFirst, type Event, type Published, precedes } from './events.ts'
+import { comesFirst, type Event, mayReorderBatch, type Published, precedes } from './events.ts'
 import { type Arrival, type Connection, endingMs, patienceOf } from './history.ts'
-import { mayBeDropped, mayGroupDrop, mayNotBeRetained, mayWaitForQuota } from './limits.ts'
-import { disorderOf, mayPass } from './order.ts'
+import { mayBeDropped, mayGroupDrop, mayNotBeRetained, mayWaitForQuota, NOT_RETAINED } from './limits.ts'
+import { BATCH_REORDERED, disorderOf, mayPass, POSTPONED, QOS0_PASSES, WAITS_FOR_QUOTA } from './order.ts'
 import { isSame, nameOf, type Run } from './run.ts'
 import { copyFor, isShared, liveCopy, matches, matching, wantsRetained } from './session.ts'
 import type { Change, State, Subscriber } from './subscriber.ts'
@@ -11,6 +11,10 @@ import { arrivesByMs } from './waiting.ts'
 
 /** This is a fault unless memory is short. */
 export const MISSED_UNREAD = 'missing QoS 0 copy for a subscriber that did not read'
+
+const EXPIRED = 'lost by its expiry'
+const DROPPED = 'dropped at a queue limit or a quota'
+const DISCARDED = 'discarded by an UNSUBSCRIBE or the end of a connection'
 
 const certain = (run: Run): Published[] => run.messages.filter(({ happens }) => happens === 'surely')
 
@@ -34,7 +38,8 @@ export function checkLive(run: Run, subscriber: Subscriber, deliveries: Delivery
     const qos = Math.max(...copies.map((copy) => copy!.qos))
     const dueMs = arrivesByMs(run, subscriber, message.lastSentMs, qos)
     if (unexplained(subscriber, deliveries).some((each) => isSame(each, message))) continue
-    if (hasExpired(message, dueMs) || mayBeDropped(run, subscriber, message, qos)) continue
+    if (run.excuse(EXPIRED, hasExpired(message, dueMs))) continue
+    if (run.excuse(DROPPED, mayBeDropped(run, subscriber, message, qos))) continue
     // An UNSUBSCRIBE, or the end of a connection, may discard what has not been sent yet.
     const isStored = copies.every((copy) => copy!.qos > 0)
     const isServed = (state: State) => liveCopy(state, message) !== null && (isStored || state.isOnline)
@@ -43,10 +48,14 @@ export function checkLive(run: Run, subscriber: Subscriber, deliveries: Delivery
       (each) =>
         each.atMs < untilMs &&
         each.causes.every((cause) => cause.way === 'live' && comesFirst(message, cause.message)) &&
-        !mayPass(run, subscriber, each, { qos, sentMs: message.sentMs }),
+        !run.excuse(QOS0_PASSES, mayPass(run, subscriber, each, { qos, sentMs: message.sentMs })) &&
+        !run.excuse(
+          BATCH_REORDERED,
+          copies.some((copy) => mayReorderBatch(message, copy!.qos, each.causes[0]!.message, each.qos)),
+        ),
     )
     const mayBeDiscarded = untilMs < dueMs
-    if (mayBeDiscarded && later === undefined) continue
+    if (run.excuse(DISCARDED, mayBeDiscarded && later === undefined)) continue
     const detail = `did not get ${nameOf(message)}${later ? `, but got ${nameOf(later)}` : ''}`
     // If the message was discarded later, the fault is that another topic has overtaken it.
     const isOvertaken = mayBeDiscarded && later!.topic !== message.topic
@@ -89,11 +98,25 @@ export function checkDelays(run: Run, subscriber: Subscriber, deliveries: Delive
     const { causes, atMs, qos } = delivery
     const waitedMs = atMs - Math.max(...causes.map(sentMsOf))
     if (waitedMs <= patienceOf(run.history)) continue
-    if (causes.some((cause) => isShared(cause.way) || atMs <= arrivesByMs(run, subscriber, sentMsOf(cause), qos)))
+    const isInTime = causes.some((cause) => atMs <= arrivesByMs(run, subscriber, sentMsOf(cause), qos))
+    if (run.excuse('delivery behind a backlog or a pause', isInTime)) continue
+    if (
+      run.excuse(
+        'late in a group',
+        causes.some(({ way }) => isShared(way)),
+      )
+    )
       continue
-    if (causes.some(({ message }) => mayWaitForQuota(run, message))) continue
+    if (
+      run.excuse(
+        WAITS_FOR_QUOTA,
+        causes.some(({ message }) => mayWaitForQuota(run, message)),
+      )
+    )
+      continue
     // A full queue leaves a retained message to the next connection.
-    if (causes.some(({ change }) => change !== undefined && mayBeDropped(run, subscriber, change, qos))) continue
+    const isPostponed = causes.some(({ change }) => change !== undefined && mayBeDropped(run, subscriber, change, qos))
+    if (run.excuse(POSTPONED, isPostponed)) continue
     const what = causes[0]!.way === 'retained' ? 'retained message' : labelOf(causes[0]!.message, qos)
     run.report(`late ${what}`, subscriber.client, `got ${nameOf(delivery)} after ${Math.round(waitedMs)} ms`)
   }
@@ -106,39 +129,67 @@ export function checkRetained(run: Run, subscriber: Subscriber, deliveries: Deli
     if (subscription === undefined || change.happens !== 'surely') continue
     if (!subscriber.statesBefore(change).every((state) => wantsRetained(state, subscription))) continue
     const stored = certain(run).filter(
-      (each) =>
-        each.retain &&
-        matches(subscription.filter, each.topic) &&
-        precedes(each, change) &&
-        !mayNotBeRetained(run, each),
+      (each) => each.retain && matches(subscription.filter, each.topic) && precedes(each, change),
     )
-    for (const topic of new Set(stored.map((each) => each.topic)))
-      checkValue(run, subscriber, deliveries, change, topic)
+    for (const [topic, values] of Map.groupBy(stored, (each) => each.topic)) {
+      if (!isValueMissing(run, subscriber, deliveries, change, topic)) continue
+      if (
+        run.excuse(
+          NOT_RETAINED,
+          values.every((each) => mayNotBeRetained(run, each)),
+        )
+      )
+        continue
+      run.report(
+        'missing retained message',
+        subscriber.client,
+        `got no value of ${topic} for ${subscription.filter}`,
+        true,
+      )
+    }
   }
 }
 
-function checkValue(run: Run, subscriber: Subscriber, deliveries: Delivery[], change: Change, topic: string): void {
+function isValueMissing(
+  run: Run,
+  subscriber: Subscriber,
+  deliveries: Delivery[],
+  change: Change,
+  topic: string,
+): boolean {
   const subscription = change.subscription!
   const values = run.possible.filter(
     (each) => each.retain && each.topic === topic && !isReplacedBefore(run, each, change),
   )
   const levels = values.filter((each) => !precedes(change, each)).map((each) => copyFor([subscription], each).qos)
   const dueMs = arrivesByMs(run, subscriber, change.sentMs, Math.max(...levels))
-  if (deliveries.some((each) => each.atMs > change.sentMs && values.some((value) => isSame(value, each)))) return
-  if (unexplained(subscriber, deliveries).some((each) => each.topic === topic)) return
+  if (deliveries.some((each) => each.atMs > change.sentMs && values.some((value) => isSame(value, each)))) return false
+  if (unexplained(subscriber, deliveries).some((each) => each.topic === topic)) return false
   // The subscriber gets no newer value if it is a deletion, or if No Local withholds it.
   const isWithheld = (each: Published) =>
     each.payload === '' || (subscription.noLocal && each.publisher === subscriber.client)
-  if (values.some((each) => (each.sentMs < dueMs && isWithheld(each)) || hasExpired(each, dueMs))) return
-  if (Math.max(...levels) > 0 && mayBeDropped(run, subscriber, change, 1)) return
+  if (
+    run.excuse(
+      'retained value deleted or withheld',
+      values.some((each) => each.sentMs < dueMs && isWithheld(each)),
+    )
+  )
+    return false
+  if (
+    run.excuse(
+      EXPIRED,
+      values.some((each) => hasExpired(each, dueMs)),
+    )
+  )
+    return false
+  if (run.excuse(DROPPED, Math.max(...levels) > 0 && mayBeDropped(run, subscriber, change, 1))) return false
   // A newer value at QoS 0 can be lost with the connection too.
   const endMs = endingMs(run.history, change.line as Connection)
   const isStored = Math.min(...levels) > 0 && !values.some((each) => each.qos === 0 && each.sentMs < endMs)
   const isServed = (state: State) => isMember(subscription.filter)(state) && (state.isOnline || isStored)
   const subscribed = { ...change, sentMs: change.sentMs + 1e-7 }
   const untilMs = subscriber.passesUntilMs(subscribed, isServed)
-  if (untilMs < dueMs) return
-  run.report('missing retained message', subscriber.client, `got no value of ${topic} for ${subscription.filter}`, true)
+  return !run.excuse(DISCARDED, untilMs < dueMs)
 }
 
 /** A resumed session is sent again what it had not acknowledged. */
@@ -148,8 +199,13 @@ export function checkRetransmissions(run: Run, subscriber: Subscriber, deliverie
     const { qos, acknowledgedMs, connection, causes } = delivery
     if (qos === 0 || acknowledgedMs < Infinity || causes.some(({ way }) => isShared(way))) continue
     if (connection === last || !isOpen(last) || !subscriber.continues(connection, last)) continue
-    if (causes.some(({ message }) => message.expirySeconds < Infinity)) continue
-    if (!subscriber.arrivals.some((each) => each.atMs > delivery.atMs && isSame(each, delivery)))
+    if (subscriber.arrivals.some((each) => each.atMs > delivery.atMs && isSame(each, delivery))) continue
+    if (
+      !run.excuse(
+        EXPIRED,
+        causes.some(({ message }) => message.expirySeconds < Infinity),
+      )
+    )
       run.report('missing retransmission', subscriber.client, `did not get ${nameOf(delivery)} again`, true)
   }
 }
@@ -161,6 +217,7 @@ const isOpen = ({ result, leftMs, closedMs }: Connection): boolean =>
 export function checkGroups(run: Run, deliveries: Delivery[]): void {
   for (const group of run.groups) {
     for (const message of certain(run).filter(({ topic }) => matches(group, topic))) {
+      if (deliveries.some((each) => isSame(each, message) && each.causes.some(({ way }) => way === group))) continue
       const members = run.subscribers.map((each) => each.statesSince(spanOf(message), Infinity))
       const serves = (state: State) => state.isOnline && isMember(group)(state)
       const leaves = (states: State[]) => states.some((state, i) => i > 0 && serves(states[i - 1]!) && !serves(state))
@@ -171,11 +228,10 @@ export function checkGroups(run: Run, deliveries: Delivery[]): void {
         run.history.isAnyBroker
           ? states.every(serves) || !states.some(isMember(group))
           : !leaves(states) || states.every(returns)
-      if (!members.some((states) => states.every(serves)) || !members.every(isSafe)) continue
-      if (hasExpired(message, run.history.endMs + patienceOf(run.history)) || mayGroupDrop(run, group, message))
-        continue
-      const copies = deliveries.filter((each) => isSame(each, message) && each.causes.some(({ way }) => way === group))
-      if (copies.length === 0)
+      if (!members.some((states) => states.every(serves))) continue
+      if (run.excuse('lost with a member that left its group', !members.every(isSafe))) continue
+      if (run.excuse(EXPIRED, hasExpired(message, run.history.endMs + patienceOf(run.history)))) continue
+      if (!run.excuse(DROPPED, mayGroupDrop(run, group, message)))
         run.report(missingKindOf(run, message, 'message in a group'), group, `no member got ${nameOf(message)}`, true)
     }
   }

@@ -1,8 +1,8 @@
 /** Messages arrive in an order in which they can have taken effect. */
 import { type Cause, type Delivery, isMember } from './causes.ts'
-import { comesFirst, type Published, precedes } from './events.ts'
+import { comesFirst, mayReorderBatch, type Published, precedes } from './events.ts'
 import type { Arrival, Request } from './history.ts'
-import { mayBeDropped, mayNotBeRetained, mayWaitForQuota } from './limits.ts'
+import { mayBeDropped, mayNotBeRetained, mayWaitForQuota, NOT_RETAINED } from './limits.ts'
 import { isSame, nameOf, type Run } from './run.ts'
 import { liveCopy } from './session.ts'
 import type { Change, State, Subscriber } from './subscriber.ts'
@@ -13,6 +13,12 @@ const ESTIMATE_MIN = 4
 /** This is a fault unless the broker has reached a limit at which it stops reading the subscriber's connection. */
 export const PASSES_UNREAD = 'QoS 0 message before one that waits for an unread acknowledgement'
 const AFTER_NEWER = 'retained message after a newer one'
+
+const CONCURRENT = 'concurrent publishes in different orders'
+export const QOS0_PASSES = 'QoS 0 passes a window that is full'
+export const BATCH_REORDERED = 'batch reordered across QoS'
+export const WAITS_FOR_QUOTA = 'waits for the quota of queued bytes'
+export const POSTPONED = 'retained message postponed by a full queue'
 
 /**
  * A QoS 0 message may pass a queued one that waits for the subscriber's acknowledgements.
@@ -52,7 +58,7 @@ export function checkOrder(run: Run, subscriber: Subscriber, deliveries: Deliver
       if (faults.includes(null)) continue
       // A retained message that a newer one has passed must be skipped, although MQTT does not demand that.
       const isPassable = run.history.isAnyBroker || faults.some((fault) => fault !== AFTER_NEWER)
-      if (isPassable && mayPass(run, subscriber, first, queued)) continue
+      if (run.excuse(QOS0_PASSES, isPassable && mayPass(run, subscriber, first, queued))) continue
       const isUnread = isPassable && mayPass(run, subscriber, first, queued, backlogFromMs(run, first))
       run.report(
         isUnread ? PASSES_UNREAD : faults[0]!,
@@ -79,31 +85,31 @@ function backlogFromMs({ subscribers }: Run, { connection, atMs }: Arrival): num
 function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause, second: Delivery): string | null {
   const isOneTopic = a.message.topic === b.message.topic
   const isOneMessage = isSame(a.message, b.message) && a.message.sentMs === b.message.sentMs
-  if (a.way === 'live' && b.way === 'live')
-    return comesFirst(b.message, a.message) ? disorderOf(b.message, a.message) : null
+  if (a.way === 'live' && b.way === 'live') return liveFaultOf(run, a, b)
   if (a.way === 'retained' && b.way === 'live') {
     const isOutdatedWill =
       b.message.origin === 'will' && b.message.retain && isOneTopic && comesFirst(b.message, a.message)
     if (isOutdatedWill) return 'will after a later retained message'
-    if (mayWaitForQuota(run, b.message)) return null
-    if (isOneMessage) return 'retained message again as a live one'
     const isEarlier = b.message.doneMs < a.change!.sentMs || (isOneTopic && comesFirst(b.message, a.message))
-    return isEarlier ? 'retained message before an earlier live one' : null
+    if (!(isOneMessage || isEarlier) || run.excuse(WAITS_FOR_QUOTA, mayWaitForQuota(run, b.message))) return null
+    return isOneMessage ? 'retained message again as a live one' : 'retained message before an earlier live one'
   }
   if (a.way === 'live' && b.way === 'retained') {
     if (isOneMessage && b.isRepeat) return null
-    if (isOneTopic && a.message.retain && comesFirst(b.message, a.message) && !mayNotBeRetained(run, a.message))
-      return AFTER_NEWER
+    const isOutdated = isOneTopic && a.message.retain && comesFirst(b.message, a.message)
+    if (isOutdated && !run.excuse(NOT_RETAINED, mayNotBeRetained(run, a.message))) return AFTER_NEWER
     // The live message followed the SUBSCRIBE if no earlier state of the session matches it.
     const earlier = subscriber.changes.slice(0, subscriber.changes.indexOf(b.change!) + 1)
     const wasMatched = earlier.some((each) => subscriber.statesBefore(each).some((state) => liveCopy(state, a.message)))
     if (wasMatched && !precedes(b.change!, a.message)) return null
     if (isOneMessage) return 'live message again as a retained one'
     // The subscriber may get a newer value than that of the moment of its SUBSCRIBE.
-    if (!precedes(b.message, b.change!)) return null
+    if (run.excuse('retained value newer than its SUBSCRIBE', !precedes(b.message, b.change!))) return null
     // A full queue leaves a retained message to the next connection.
-    const isPostponed = mayBeDropped(run, subscriber, b.change!, b.copy.qos)
-    return isPostponed || hasLostPlace(subscriber, b.change!, second) ? null : 'retained message after a later live one'
+    if (run.excuse(POSTPONED, mayBeDropped(run, subscriber, b.change!, b.copy.qos))) return null
+    if (run.excuse('retained message in flight after an UNSUBSCRIBE', hasLostPlace(subscriber, b.change!, second)))
+      return null
+    return 'retained message after a later live one'
   }
   if (a.way === b.way && a.way.startsWith('$oshare/') && a.message.publisher === b.message.publisher) {
     const membershipOf = (state: State) => isMember(a.way)(state) && state.connection
@@ -111,8 +117,24 @@ function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause, second: D
     const isSteady = (each: Subscriber) =>
       each.statesSince(b.message, Infinity).every((state, _, all) => membershipOf(state) === membershipOf(all[0]!))
     if (a.message.sentTopic !== b.message.sentTopic || a.message.qos !== b.message.qos) return null
-    if (comesFirst(b.message, a.message) && run.subscribers.every(isSteady)) return 'out of order in an ordered group'
+    if (!comesFirst(b.message, a.message)) return null
+    if (!run.excuse('ordered group whose members change', !run.subscribers.every(isSteady)))
+      return 'out of order in an ordered group'
   }
+  return null
+}
+
+function liveFaultOf(
+  run: Run,
+  { message: first, copy }: Cause,
+  { message: second, copy: { qos } }: Cause,
+): string | null {
+  if (comesFirst(second, first))
+    return run.excuse(BATCH_REORDERED, mayReorderBatch(second, qos, first, copy.qos)) ? null : disorderOf(second, first)
+  const wasAcknowledged = second.origin === 'client' && second.request!.respondedMs < first.sentMs
+  const isSentEarlier = second.line !== null && second.line === first.line && second.sentMs < first.sentMs
+  if (!run.excuse('reordered at a lower durability', wasAcknowledged && run.history.settings.durability !== undefined))
+    run.excuse("a connection's publishes reordered across topics or QoS", isSentEarlier)
   return null
 }
 
@@ -141,18 +163,22 @@ export function checkAgreement(run: Run, bySubscriber: Delivery[][]): void {
     causes.every((each) => each.way === way && each.message === causes[0]!.message) ? causes[0]!.message : null
   const isBound = (a: Published, b: Published) =>
     a.process !== null && a.process === b.process && a.sentTopic === b.sentTopic && a.qos === b.qos
+  const repeated = new Set(run.messages.flatMap(({ request, payload }) => (request?.repeats ? payload : [])))
+  const isRepeated = ({ payload }: Published) => repeated.has(payload)
   /** Maps two messages to a client that got them in this order. */
-  const seen = new Map<string, string>()
-  const keyOf = (a: Published, b: Published) => `${a.payload} ${b.payload}`
+  const seen = new Map<number, string>()
+  const numbers = new Map(run.messages.map((each, i) => [each, i]))
+  const keyOf = (a: Published, b: Published) => numbers.get(a)! * numbers.size + numbers.get(b)!
   for (const deliveries of bySubscriber) {
     const live = deliveries.flatMap((each) => (sole(each, 'live') ? { ...each, message: sole(each, 'live')! } : []))
     for (const [i, a] of live.entries()) {
       for (const b of live.slice(i + 1)) {
-        if (a.qos !== b.qos || !isBound(a.message, b.message) || isRepeated(run, a.message, b.message)) continue
+        if (a.qos !== b.qos || isRepeated(a.message) || isRepeated(b.message)) continue
         const { client } = a.connection
         const other = seen.get(keyOf(b.message, a.message))
         if (other === undefined) seen.set(keyOf(a.message, b.message), client)
-        else if (other !== client && !comesFirst(a.message, b.message) && !comesFirst(b.message, a.message))
+        else if (other === client || comesFirst(a.message, b.message) || comesFirst(b.message, a.message)) continue
+        else if (!run.excuse(CONCURRENT, !isBound(a.message, b.message)))
           run.report(
             'subscribers disagree on the order',
             client,
@@ -164,9 +190,9 @@ export function checkAgreement(run: Run, bySubscriber: Delivery[][]): void {
   for (const delivery of bySubscriber.flat()) {
     const kept = sole(delivery, 'retained')
     for (const later of kept === null ? [] : run.messages.filter(({ retain }) => retain)) {
-      const client = seen.get(keyOf(kept!, later))
-      if (client === undefined || later.topic !== kept!.topic || mayNotBeRetained(run, later)) continue
-      if (delivery.causes.every(({ change }) => precedes(later, change!)))
+      const client = later.topic === kept!.topic ? seen.get(keyOf(kept!, later)) : undefined
+      if (client === undefined || !delivery.causes.every(({ change }) => precedes(later, change!))) continue
+      if (!run.excuse(CONCURRENT, !isBound(kept!, later)) && !run.excuse(NOT_RETAINED, mayNotBeRetained(run, later)))
         run.report(
           'the retained store disagrees on the order',
           client,
@@ -176,6 +202,3 @@ export function checkAgreement(run: Run, bySubscriber: Delivery[][]): void {
     }
   }
 }
-
-const isRepeated = (run: Run, a: Published, b: Published): boolean =>
-  run.messages.some(({ request, payload }) => request?.repeats && [a.payload, b.payload].includes(payload))

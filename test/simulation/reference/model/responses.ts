@@ -1,15 +1,14 @@
 /** Every request gets the right response in time, and the broker closes no connection without a reason. */
 import { type Connection, endingMs, maintenanceMs, overflowMs, patienceOf } from './history.ts'
-import { mayBeRefused, mayRefuseSession } from './limits.ts'
+import { excuseRefusal, mayRefuseSession } from './limits.ts'
 import { nameOf, type Run } from './run.ts'
 import type { Subscriber } from './subscriber.ts'
 import { respondedByMs } from './waiting.ts'
 
 export function checkConnections(run: Run, { client, connections }: Subscriber): void {
   for (const [i, connection] of connections.entries()) {
-    const { node, sentMs, leftMs, leftBy, closedMs, result } = connection
-    const isServed = maintenanceMs(run.history, node, { fromMs: sentMs, untilMs: closedMs }) === Infinity
-    if (closedMs < leftMs && isServed && overflowMs(run.history, connection) > closedMs) checkClose(run, connection)
+    const { leftMs, leftBy, closedMs, result } = connection
+    if (closedMs < leftMs) checkClose(run, connection)
     if (leftBy === 'takeover' && closedMs === Infinity)
       run.report('two connections of one client', client, 'kept its older connection', true)
     if (result === 'accepted') checkSessionPresent(run, connection, connections.slice(0, i))
@@ -18,15 +17,19 @@ export function checkConnections(run: Run, { client, connections }: Subscriber):
 }
 
 function checkClose(run: Run, connection: Connection): void {
-  const { client, node, version, requests, result } = connection
+  const { client, node, version, requests, result, sentMs, closedMs } = connection
+  const isStopping = maintenanceMs(run.history, node, { fromMs: sentMs, untilMs: closedMs }) < Infinity
+  if (run.excuse('closed by a drain or restart', isStopping)) return
+  if (run.excuse('closed at a full queue', overflowMs(run.history, connection) <= closedMs)) return
   const pending = run.messages.filter(
     ({ request, qos }) => qos > 0 && request?.result === null && requests.includes(request),
   )
   if (result !== 'accepted') {
-    if (!mayRefuseSession(run, connection)) run.report('connection refused', client, `on node ${node}`)
+    if (!run.excuse('session refused at the quota of queued bytes', mayRefuseSession(run, connection)))
+      run.report('connection refused', client, `on node ${node}`)
   } else if (version === 5 || pending.length === 0) run.report('disconnected', client, `on node ${node}`)
   // MQTT 3.1.1 refuses a publish by closing the connection.
-  else if (!pending.some((message) => mayBeRefused(run, message)))
+  else if (!pending.some((message) => excuseRefusal(run, message)))
     run.report('refused without a limit', client, nameOf(pending[0]!))
 }
 
@@ -39,11 +42,11 @@ function checkSessionPresent(run: Run, connection: Connection, earlier: Connecti
   const patienceMs = patienceOf(run.history)
   const isKept =
     keptMs > 0 && respondedMs < endingMs(run.history, last!) + keptMs - (run.history.isAnyBroker ? 1_000 : 0)
-  const isGone =
-    keptMs === 0 ||
-    (run.history.maintenance.length === 0 && sentMs > Math.min(last!.leftMs, last!.closedMs) + keptMs + patienceMs)
+  const isGone = keptMs === 0 || sentMs > Math.min(last!.leftMs, last!.closedMs) + keptMs + patienceMs
+  const mayLinger = keptMs > 0 && run.history.maintenance.length > 0
   if (isKept && !sessionPresent) run.report('session lost', client, 'got no Session Present')
-  if (isGone && sessionPresent) run.report('session that had ended', client, 'got Session Present')
+  if (isGone && sessionPresent && !run.excuse('expired session resumed after maintenance', mayLinger))
+    run.report('session that had ended', client, 'got Session Present')
 }
 
 function checkResponses(run: Run, connection: Connection): void {
@@ -58,6 +61,7 @@ function checkResponses(run: Run, connection: Connection): void {
     if (waitedMs === Infinity) run.report(`no response to a ${type}`, client, `waits for ${what}`, true)
     else if (waitedMs > respondedByMs(run, type, sentMs, unread))
       run.report(`late response to a ${type}`, client, `waited ${Math.round(waitedMs - sentMs)} ms for ${what}`)
+    else run.excuse('response behind a backlog or a pause', waitedMs - sentMs > patienceOf(run.history))
     if (type !== 'publish' && type !== 'connect' && request.result !== null && request.result !== 'accepted')
       run.report(`${type} refused`, client, 'got a negative response')
   }
@@ -76,7 +80,8 @@ export function checkRefusals(run: Run): void {
     const { node } = [...run.history.connections, ...run.history.batches].find(({ requests }) =>
       requests.includes(request),
     )!
-    if (maintenanceMs(run.history, node, { fromMs: request.sentMs, untilMs: request.respondedMs }) < Infinity) continue
-    if (!mayBeRefused(run, message)) run.report('refused without a limit', publisher, nameOf(message))
+    const stopMs = maintenanceMs(run.history, node, { fromMs: request.sentMs, untilMs: request.respondedMs })
+    if (run.excuse('publish failed by a drain or restart', stopMs < Infinity)) continue
+    if (!excuseRefusal(run, message)) run.report('refused without a limit', publisher, nameOf(message))
   }
 }

@@ -14,6 +14,7 @@ export class Run {
   /** The filters of all shared subscriptions. */
   readonly groups: string[]
   readonly differences: Difference[] = []
+  readonly excuses = new Set<string>()
 
   constructor(history: History) {
     this.history = history
@@ -29,6 +30,12 @@ export class Run {
 
   report(kind: string, client: string, detail: string, isPending = false): void {
     this.differences.push({ kind, client, detail, isPending })
+  }
+
+  /** Returns `applies`, and records the excuse if it does. Call it only where a difference would otherwise be reported. */
+  excuse(name: string, applies: boolean): boolean {
+    if (applies) this.excuses.add(name)
+    return applies
   }
 }
 

@@ -18,10 +18,24 @@ export function explainArrivals(run: Run, subscriber: Subscriber): Delivery[] {
     if (delivery.causes.length === 0) report(faultOf(run, arrival, near))
     else if (!haveOwnSlots([...deliveries.filter((each) => isKept(each, arrival)), delivery])) report('duplicate')
     else deliveries.push(delivery)
+    countExcuses(run, delivery, deliveries)
     const faults = delivery.causes.map((cause) => expiryFault(run, arrival, cause))
     if (faults.length > 0 && !faults.includes(null)) report(faults[0]!)
   }
   return deliveries
+}
+
+function countExcuses(run: Run, delivery: Delivery, deliveries: Delivery[]): void {
+  const { causes } = delivery
+  if (causes.length === 0) return
+  run.excuse(
+    'QoS 0 in transit arrives on the next connection',
+    causes.every(({ wasInTransit }) => wasInTransit),
+  )
+  run.excuse(
+    'retained message repeated after a reconnect',
+    causes.every(({ isRepeat }) => isRepeat) && deliveries.some((each) => each !== delivery && isSame(each, delivery)),
+  )
 }
 
 const describe = (arrival: Arrival): string =>
@@ -114,9 +128,8 @@ export function checkGroupCopies(run: Run, deliveries: Delivery[]): void {
         earlier.atMs < copy.atMs &&
         isSame(earlier, copy) &&
         earlier.causes[0]!.way === copy.causes[0]!.way &&
-        !mayReturn(run, earlier, copy.atMs) &&
         // A member that does not read gets its copy late.
-        !mayReturn(run, copy, earlier.atMs),
+        !run.excuse('requeued by a group', mayReturn(run, earlier, copy.atMs) || mayReturn(run, copy, earlier.atMs)),
     )
     const published = new Set(run.possible.filter((message) => isSame(message, copy)).map(({ sentMs }) => sentMs))
     if (kept.length >= published.size)
