@@ -33,7 +33,10 @@ const DEFAULTS = {
   largePacketBytes: 16 * 1024,
   /** Caps the bytes above which the clients' memory is short, and their shares. By default, only the budget decides. */
   memoryShortBytes: Number.MAX_SAFE_INTEGER,
-  /** A SUBSCRIBE with more wildcard filters passes no publish, because each is compared with every held topic. */
+  /**
+   * A SUBSCRIBE or UNSUBSCRIBE with more wildcard filters passes no publish, because each is compared with every held
+   * topic. Likewise, a publish is compared with at most this many wildcard filters of unfinished UNSUBSCRIBEs.
+   */
   passingWildcardsMax: 32,
   /** A SUBSCRIBE or UNSUBSCRIBE with more filters is applied in slices of this size, which take turns with other work. */
   filtersPerTurn: 500,

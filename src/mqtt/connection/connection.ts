@@ -574,20 +574,14 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     scheduler.add(this.#open ? 'live' : 'arrival', this)
   }
 
-  /** Registers a pending SUBSCRIBE or UNSUBSCRIBE. The client's later publishes wait for it. */
-  subscribeBegan(filters: number, bytes: number): void {
-    this.#inbound!.ensureQueue().barrier.began()
-    this.requestBegan(filters, bytes)
-  }
-
   /** Identifies the request that began last to {@link subscribeEnded}. */
   get subscribeTicket(): number {
-    return this.#inbound!.queue?.barrier.lastTicket ?? 0
+    return this.#inbound!.queue?.barrier.begunTicket ?? 0
   }
 
   subscribeEnded(ticket: number, filters: number, bytes: number): void {
     const { queue } = this.#inbound!
-    queue?.barrier.ended(ticket)
+    queue?.barrier.changeEnded(ticket)
     queue?.wake()
     this.requestEnded(filters, bytes)
   }
@@ -855,12 +849,9 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
       this.#endInput(() => this.#client.onPacket(packet))
       return this.#services.scheduler.checkOverrun()
     }
-    const queue = this.#inbound?.queue
-    const isRequest = packet.type === 'subscribe' || packet.type === 'unsubscribe'
-    if (!isRequest || !queue || queue.entries.isEmpty || (packet.type === 'subscribe' && queue.mayPass(packet)))
-      this.#client.onPacket(packet)
-    else if (queue.holdsBack(end - start)) reader.unread()
-    else queue.pushRequest(end - start, true, () => this.#client.onPacket(packet), decodedBytes(packet, end - start))
+    if (!this.#open || (packet.type !== 'subscribe' && packet.type !== 'unsubscribe')) this.#client.onPacket(packet)
+    else if (!this.#inbound!.ensureQueue().pushChange(packet, end - start, () => this.#client.onPacket(packet)))
+      reader.unread()
   }
 
   /**

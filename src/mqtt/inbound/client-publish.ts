@@ -32,9 +32,9 @@ export class ClientPublish extends QueuedPublish {
   readonly #done: Published
   /** Its place among the acknowledgements. */
   readonly #position: number
-  /** The ticket of the last subscription change before it. */
+  /** Its place among its client's publishes and subscription changes. */
   readonly #ticket: number
-  /** The topic that SUBSCRIBEs are compared with. Null once the publish has left the client's queue. */
+  /** The topic that subscription changes are compared with. Null once the publish has left the client's queue. */
   #barrierTopic: string | null
   /** Set once the publish is among the blocked ones. */
   #blocked: BlockedPublishes | null = null
@@ -57,7 +57,7 @@ export class ClientPublish extends QueuedPublish {
     this.#packetId = packetId
     this.#done = done
     this.#position = message.qos === 0 ? 0 : home.acks.nextPosition - 1
-    this.#ticket = queue.barrier.lastTicket
+    this.#ticket = queue.barrier.publishArrived(barrierTopic)
     this.#barrierTopic = barrierTopic
     this.#preparation = this.#prepare()
     this.#count(1)
@@ -82,7 +82,10 @@ export class ClientPublish extends QueuedPublish {
     const { firstWait } = this
     this.firstWait = null
     const obstacle =
-      firstWait ?? this.#queue.obstacle(this.#ticket) ?? this.#takePreparation() ?? this.numbered?.awaitNumber()
+      firstWait ??
+      this.#queue.obstacle(this.#barrierTopic!, this.#ticket) ??
+      this.#takePreparation() ??
+      this.numbered?.awaitNumber()
     if (obstacle) return obstacle
     const burst = this.message.qos === 0 ? null : this.#home.acks.awaitBurst(this.#position)
     if (burst !== null) return burst
@@ -156,7 +159,7 @@ export class ClientPublish extends QueuedPublish {
 
   #count(change: 1 | -1): void {
     if (this.#barrierTopic === null) return
-    this.#queue.barrier.count(this.#barrierTopic, change)
+    if (change < 0) this.#queue.barrier.publishLeft(this.#barrierTopic, this.#ticket)
     if (this.message.qos === 0) this.#queue.count(this.bytes, change)
     if (change < 0) this.#barrierTopic = null
   }

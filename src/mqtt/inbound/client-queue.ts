@@ -1,11 +1,12 @@
+import { Fifo } from '../../base/collections/fifo.ts'
 import { exceeds, reaches, thresholds } from '../../model/thresholds.ts'
-import type { Subscribe } from '../codec/index.ts'
+import type { Subscribe, Unsubscribe } from '../codec/index.ts'
 import type { BackpressureReason, HoldScope } from '../connection/backpressure.ts'
 import type { ReadControl } from '../connection/read-control.ts'
 import { SubscribeBarrier } from '../connection/subscribe-barrier.ts'
-import { QUEUED_BYTES } from '../memory/input-memory.ts'
+import { QUEUED_BYTES, waitingChangeBytes } from '../memory/input-memory.ts'
 import type { Source } from '../routing/publish-completion.ts'
-import { type Entry, PublisherQueue, type QueueObserver } from '../routing/waiting/publisher-queue.ts'
+import { PublisherQueue, type QueueObserver } from '../routing/waiting/publisher-queue.ts'
 import { Wait } from '../routing/waiting/wait.ts'
 import type { AckLink } from './publish-acks.ts'
 
@@ -21,6 +22,15 @@ export interface QueueLink extends AckLink {
   noteActivity(): void
   /** Called when entries may have left the queue. */
   queueAdvanced(): void
+}
+
+/** A SUBSCRIBE or UNSUBSCRIBE that the session has not begun. */
+interface WaitingChange {
+  /** The ticket of the last publish that it waits for. */
+  readonly follows: number
+  readonly ticket: number
+  handle(): void
+  count(change: 1 | -1): void
 }
 
 /** A queue of one connection. It reports its waits, and stops while the writes of its messages are too many. */
@@ -63,7 +73,8 @@ export class LinkedQueue extends PublisherQueue implements Source {
 
 /**
  * One connection's publishes and requests that cannot be handled as they arrive. The connection goes on reading
- * meanwhile. Pings and acknowledgements pass, and so does a SUBSCRIBE that the {@link SubscribeBarrier} allows.
+ * meanwhile. Pings and acknowledgements pass. Subscription changes wait beside the publishes, in their own order, and the
+ * {@link SubscribeBarrier} says which of the two goes first.
  *
  * The queue outlives its connection: its publishes are still routed, and only its requests are dropped. It exists only
  * while something waits or a subscription change is pending, and is bounded by {@link holdsBack}.
@@ -75,10 +86,9 @@ export class ClientQueue implements QueueObserver, ReadControl {
   blocked: { readonly isEmpty: boolean; discard(): void } | null = null
   readonly #link: QueueLink
   readonly #onIdle: () => void
-  /** The SUBSCRIBEs and UNSUBSCRIBEs among the entries. */
-  #requests = 0
-  /** The ticket of the latest request that has left the queue. Every remaining entry came after it. */
-  #requestTicket = 0
+  /** Null until a change has to wait. */
+  #changes: Fifo<WaitingChange> | null = null
+  #isBeginning = false
   /** The entries that the in-flight limits do not bound. */
   #packets = 0
   #packetBytes = 0
@@ -99,7 +109,7 @@ export class ClientQueue implements QueueObserver, ReadControl {
   }
 
   get isEmpty(): boolean {
-    return this.entries.isEmpty && this.blocked?.isEmpty !== false
+    return this.entries.isEmpty && !this.#changes?.length && this.blocked?.isEmpty !== false
   }
 
   /** Whether a new publish has something ahead of it. */
@@ -110,7 +120,7 @@ export class ClientQueue implements QueueObserver, ReadControl {
 
   /** Whether the session must stay open for a request in the queue, or for one that a publish waits for. */
   get needsSession(): boolean {
-    return this.#requests > 0 || (this.entries.length > 0 && this.barrier.isPending())
+    return Boolean(this.#changes?.length) || (this.entries.length > 0 && this.barrier.isPending())
   }
 
   /** Pauses reads, and returns true, if there is no space for a QoS 0 publish or a request of this size. */
@@ -131,40 +141,47 @@ export class ClientQueue implements QueueObserver, ReadControl {
     this.#link.memory.charge(change * (QUEUED_BYTES + decodedBytes))
   }
 
-  /** Whether a SUBSCRIBE can be handled before everything that waits. */
-  mayPass(packet: Subscribe): boolean {
-    const mayPass = this.#requests === 0 && this.barrier.mayPass(packet)
-    if (this.barrier.isCheckDue()) this.#link.yieldIfExhausted()
-    return mayPass
+  /**
+   * Calls `handle` for a SUBSCRIBE or UNSUBSCRIBE, now or after the publishes that it concerns. Changes keep their order,
+   * because one may free the quota for the next. Returns false if it must wait, and there is no space for it.
+   */
+  pushChange(packet: Subscribe | Unsubscribe, bytes: number, handle: () => void): boolean {
+    const { barrier } = this
+    const follows = barrier.lastMatch(packet)
+    if (barrier.isCheckDue()) this.#link.yieldIfExhausted()
+    const mustWait = !barrier.hasLeft(follows) || Boolean(this.#changes?.length)
+    if (mustWait && this.holdsBack(bytes)) return false
+    const ticket = barrier.changeArrived(packet)
+    if (mustWait) {
+      const memory = waitingChangeBytes(packet, bytes)
+      const count = (change: 1 | -1) => this.count(bytes, change, memory)
+      count(1)
+      this.#changes ??= new Fifo()
+      this.#changes.push({ follows, ticket, handle, count })
+    } else {
+      barrier.begunTicket = ticket
+      handle()
+    }
+    return true
   }
 
-  /** Queues a packet other than PUBLISH. `changesSubscriptions` is false for a PUBREL. */
-  pushRequest(bytes: number, changesSubscriptions: boolean, handle: () => void, decodedBytes = bytes): void {
-    const count = (change: 1 | -1) => {
-      this.count(bytes, change, decodedBytes)
-      if (changesSubscriptions) this.#requests += change
-    }
-    const request: Entry = {
+  /** Queues a PUBREL behind the publishes. */
+  pushRequest(bytes: number, handle: () => void): void {
+    this.count(bytes, 1)
+    this.entries.push({
       attempt: () => {
-        if (changesSubscriptions && !this.#isClosed && this.#link.keepsOrder) return this.#ownState(null)
-        count(-1)
+        this.count(bytes, -1)
         if (!this.#isClosed) handle()
-        if (changesSubscriptions) this.#requestTicket = this.barrier.lastTicket
         return null
       },
-      discard: () => count(-1),
-    }
-    count(1)
-    this.entries.push(request)
+      discard: () => this.count(bytes, -1),
+    })
   }
 
-  /**
-   * Returns what a publish must wait for on its own connection, or null.
-   * @param ticket that of the last subscription change when the publish arrived
-   */
-  obstacle(ticket: number): Wait | null {
+  /** Returns what the publish with this ticket must wait for on its own connection, or null. */
+  obstacle(topic: string, ticket: number): Wait | null {
     if (this.#pauses > 0) return this.#ownState('earlier-connection')
-    return this.barrier.isPending(Math.max(ticket, this.#requestTicket)) ? this.#ownState(null) : null
+    return this.barrier.holds(topic, ticket) ? this.#ownState(null) : null
   }
 
   /** Makes all publishes wait until {@link resume}. Calls nest. */
@@ -188,13 +205,14 @@ export class ClientQueue implements QueueObserver, ReadControl {
   wake(): void {
     const wake = this.#wake
     this.#wake = null
-    if (wake === null) this.advanced()
-    else wake()
+    wake?.()
+    this.advanced()
   }
 
   /** @param changesEnded resolves when the subscription changes of the closed session have ended */
   close(changesEnded: Promise<void>): void {
     this.#isClosed = true
+    while (this.#changes?.length) this.#changes.shift()!.count(-1)
     this.blocked?.discard()
     void changesEnded.then(() => {
       this.barrier.endAll()
@@ -207,6 +225,8 @@ export class ClientQueue implements QueueObserver, ReadControl {
   }
 
   advanced(): void {
+    if (this.#isBeginning) return
+    this.#beginChanges()
     const hasSpace = this.#packets <= thresholds.heldPacketsMax / 2 && this.#packetBytes <= thresholds.heldBytesMax / 2
     if (this.#isFull && hasSpace && this.#chargedBytes <= this.#link.memory.shareBytes / 2) {
       this.#isFull = false
@@ -214,6 +234,19 @@ export class ClientQueue implements QueueObserver, ReadControl {
     }
     if (this.isEmpty && !this.holds(0)) this.#onIdle()
     this.#link.queueAdvanced()
+  }
+
+  #beginChanges(): void {
+    const changes = this.#changes
+    if (changes === null) return
+    this.#isBeginning = true
+    while (changes.length > 0 && this.barrier.hasLeft(changes.peek()!.follows) && !this.#link.keepsOrder) {
+      const { ticket, handle, count } = changes.shift()!
+      count(-1)
+      this.barrier.begunTicket = ticket
+      handle()
+    }
+    this.#isBeginning = false
   }
 
   #ownState(reason: Wait['reason']): Wait {

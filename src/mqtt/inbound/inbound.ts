@@ -170,7 +170,7 @@ export class Inbound implements PublishHandler, PublishHome {
     const { queue, acks } = this
     if (queue === null || queue.entries.length === 0 || acks.awaitsPubrel(packetId)) acks.onPubrel(packetId)
     else if (queue.holdsBack(PUBREL_BYTES)) return false
-    else queue.pushRequest(PUBREL_BYTES, false, () => acks.onPubrel(packetId))
+    else queue.pushRequest(PUBREL_BYTES, () => acks.onPubrel(packetId))
     return true
   }
 

@@ -35,6 +35,11 @@ export function decodedBytes(packet: Packet, size: number): number {
   return size + ITEM_BYTES * (filters.length + (properties?.length ?? 0))
 }
 
+/** The memory of a SUBSCRIBE or UNSUBSCRIBE before it begins. The `SubscribeBarrier` indexes the filters of the latter. */
+export function waitingChangeBytes(packet: Packet, size: number): number {
+  return decodedBytes(packet, size) + (packet.type === 'unsubscribe' ? ITEM_BYTES * packet.filters.length : 0)
+}
+
 /** The memory of a SUBSCRIBE or UNSUBSCRIBE until its response. Its commands have copies of the filters. */
 export function changeBytes(filters: readonly (string | { readonly filter: string })[]): number {
   let bytes = CHANGE_BYTES + COMMAND_BYTES * Math.min(filters.length, thresholds.filtersPerTurn)

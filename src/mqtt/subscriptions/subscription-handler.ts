@@ -52,7 +52,6 @@ interface SubscribingClient extends Client {
  */
 interface SubscribeFlowControl extends ReadControl, RequestLimit {
   readonly paused: boolean
-  subscribeBegan(filters: number, bytes: number): void
   readonly subscribeTicket: number
   subscribeEnded(ticket: number, filters: number, bytes: number): void
 }
@@ -105,7 +104,7 @@ export class SubscriptionHandler {
    */
   authorize(packet: Subscribe): void {
     const client = this.#client
-    this.#reads.subscribeBegan(packet.subscriptions.length, changeBytes(packet.subscriptions))
+    this.#reads.requestBegan(packet.subscriptions.length, changeBytes(packet.subscriptions))
     this.#startFilteringIfNeeded()
     const { permissions } = client.session.identity!
     const decided = (allowed: SubscribeDecision[]) => client.step({ type: 'subscribe', packet, allowed })
@@ -152,7 +151,7 @@ export class SubscriptionHandler {
   unsubscribe(packetId: number, filters: readonly string[]): void {
     const client = this.#client
     const { permissions } = client.session.identity!
-    this.#reads.subscribeBegan(0, changeBytes(filters))
+    this.#reads.requestBegan(0, changeBytes(filters))
     if (permissions.unsubscribe === undefined || permissions.all)
       return this.#unsubscribeExcept(packetId, filters, null)
     pauseUntil(this.#reads, client, deniedUnsubscribes(client, this.#services.clock, filters), (denied) => {

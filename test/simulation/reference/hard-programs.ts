@@ -463,6 +463,19 @@ export const HARD_PROGRAMS: HardProgram[] = [
       b ping`,
   },
   {
+    kind: `wrong QoS or identifiers${BROADCAST}`,
+    cause: 'an UNSUBSCRIBE passes a waiting publish that it matches',
+    program: `
+      cluster ${SLOW}
+      away crowd topic=t/a qos=1 count=6
+      b subscribe topic=t/b qos=1
+      b subscribe topic=t/+
+      b publish topic=t/a,t/b,t/a qos=1 count=3 wait=no
+      b unsubscribe topic=t/b wait=no
+      b subscribe topic=t/c wait=no
+      b publish topic=t/c,t/b qos=1 count=2`,
+  },
+  {
     kind: `message after its expiry${BROADCAST}`,
     cause: 'the time behind a broadcast does not count',
     program: `

@@ -180,6 +180,18 @@ describe('on a healthy cluster', () => {
     expect(reader.got).toEqual(['passes', 'behind'])
   })
 
+  test("a publisher's subscription changes on other topics pass its broadcasts", async () => {
+    const fleet = await fleetOn(it)
+    const backEnd = await fleet.client(first, 'back-end', { ...PERSISTENT_SESSION, filters: ['old'] })
+    delayInserts(first, 50)
+    const payloads = range(20).map(String)
+    const acks = Promise.all(payloads.map((payload) => backEnd.publish(ALL, payload)))
+    await resolve(Promise.all([backEnd.unsubscribe('old'), backEnd.subscribe('new')]))
+    expect(fleet.reached()).toBeLessThan(DEVICES / 2)
+    await resolve(acks)
+    await fleet.expectAll(...payloads)
+  })
+
   test('API calls without a client id wait only for a broadcast on their own topic', async () => {
     const fleet = await fleetOn(it)
     await fleet.client(first, 'reader', { ...PERSISTENT_SESSION, filters: ['other'] })

@@ -3,6 +3,7 @@ import { beforeAll, describe, expect, test } from 'vitest'
 import type { TenantId } from '../../../src/model/ids.ts'
 import { THRESHOLD_DEFAULTS } from '../../../src/model/thresholds.ts'
 import { slowedBy } from './budget.ts'
+import type { Machine } from './node.ts'
 import { ScaleCounts } from './scale-counts.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
 import { settle } from './settled-cluster.ts'
@@ -122,6 +123,28 @@ describe('on three nodes', () => {
       expect(await announce('alternating')).toBeLessThanOrEqual(3 * sorted)
     },
   )
+})
+
+test('a publish waits for the SUBSCRIBE of its response topic, but not for an UNSUBSCRIBE of another topic', async () => {
+  const it = await settle(new BrokerWorld({ seed: 1, nodes: 3, costs: slowedBy(0) }))
+  const [own, other] = it.machines as [Machine, Machine]
+  const client = await connected(it, own, { id: 'client', filters: ['old'], ...PERSISTENT_SESSION })
+  const server = await connected(it, other, { id: 'server', filters: ['request'] })
+  const reader = await connected(it, own, { id: 'reader', filters: ['reading'] })
+  const publish = (from: ScriptedClient, topic: string) =>
+    from.send({ cmd: 'publish', topic, payload: topic, qos: 0, retain: false, dup: false })
+  server.onPublish = () => publish(server, 'response')
+  void client.subscribe('response')
+  publish(client, 'request')
+  await it.world.run(500)
+  expect(client.got).toEqual(['response'])
+
+  other.process.pause()
+  let isUnsubscribed = false
+  void client.unsubscribe('old').then(() => (isUnsubscribed = true))
+  publish(client, 'reading')
+  await it.world.run(100)
+  expect([reader.got, isUnsubscribed]).toEqual([['reading'], false])
 })
 
 test("a crash with deferred routes keeps a persistent session's route, and leaves none of a clean one", async () => {

@@ -1,4 +1,4 @@
-/** Which of a client's packets may pass those that wait for its SUBSCRIBE. */
+/** Which of a client's packets may pass those that wait for its SUBSCRIBE or UNSUBSCRIBE. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { encodePacket, type Packet, REASON } from '../../../../src/mqtt/codec/index.ts'
 import {
@@ -12,6 +12,7 @@ import { Harness, type HarnessOptions } from './harness.ts'
 import { holdRoutes, subscribeOf } from './held-routes.ts'
 
 const PING: Packet = { type: 'pingreq' }
+const PERSISTENT = { clientId: 'c', properties: { sessionExpiryInterval: 60 } }
 const WILL = { topic: 'out/will', payload: Buffer.from('will'), qos: 0, retain: false, properties: {} } as const
 
 async function start(options: HarnessOptions = {}, fields: Parameters<Harness['connect']>[0] = {}) {
@@ -130,10 +131,62 @@ describe('a SUBSCRIBE does not pass a publish', () => {
   })
 })
 
-test('an UNSUBSCRIBE waits for the publish before it, and nothing passes it', async () => {
+const unsubscribeOf = (packetId: number, ...filters: string[]): Packet => ({
+  type: 'unsubscribe',
+  packetId,
+  filters,
+  properties: {},
+})
+
+test('an UNSUBSCRIBE passes a publish that it does not match', async () => {
   const { client, routes, send } = await start()
-  const unsubscribe: Packet = { type: 'unsubscribe', packetId: 2, filters: ['in'], properties: {} }
-  await send(subscribeOf(1, 'in'), client.publishOf('in'), unsubscribe, subscribeOf(3, 'other'))
+  await send(subscribeOf(1, 'in'), client.publishOf('out/a'), unsubscribeOf(2, 'old/#'), subscribeOf(3, 'other'))
+  expect([routes.filters(), client.lines()]).toEqual([['in', 'other'], ['unsuback 2']])
+})
+
+test('a change waits for the last publish that it matches, and for no later one', async () => {
+  const { observer, client, routes, send } = await start()
+  await send(subscribeOf(1, 'a'), client.publishOf('out/a', '1'), subscribeOf(2, 'b'), client.publishOf('out/b', '2'))
+  await send(subscribeOf(3, '+/a'))
+  expect(routes.filters()).toEqual(['a', 'b'])
+  await routes.commit('a')
+  expect([routes.filters(), observer.payloads()]).toEqual([['b', '+/a'], ['1']])
+  await routes.commit('b')
+  expect([observer.payloads(), client.payloads()]).toEqual([['2'], []])
+})
+
+describe('a publish behind an unfinished UNSUBSCRIBE', () => {
+  const many = Array.from({ length: PASSING_WILDCARDS_MAX + 1 }, (_, i) => `many/${i}/#`)
+  test.each([
+    ['another topic', 'passes', ['out/b']],
+    ['a wildcard that does not match', 'passes', ['out/+/x']],
+    ['many other topics', 'passes', many.map((filter) => filter.slice(0, -2))],
+    ['its topic', 'waits', ['out/a', 'out/a']],
+    ['a wildcard that matches', 'waits', ['out/+']],
+    ['everything', 'waits', ['#']],
+    ['a group on its topic', 'waits', ['$share/g/out/a']],
+    ['too many wildcards', 'waits', many],
+  ])('of %s %s', async (_, outcome, filters) => {
+    const { harness, observer, client, routes, send } = await start({}, PERSISTENT)
+    await send(subscribeOf(1, 'old'))
+    await routes.commitAll()
+    const stored = Promise.withResolvers<void>()
+    const unsubscribe = harness.inbox.unsubscribe.bind(harness.inbox)
+    harness.inbox.unsubscribe = (...call) => stored.promise.then(() => unsubscribe(...call))
+    await send(unsubscribeOf(2, 'old', ...filters), client.publishOf('out/a', '1'))
+    expect([client.lines(), observer.payloads()]).toEqual([['suback 1'], outcome === 'passes' ? ['1'] : []])
+    stored.resolve()
+    await harness.settle(50)
+    expect([client.lines(), observer.payloads()]).toEqual([
+      ['suback 1', 'unsuback 2'],
+      outcome === 'passes' ? [] : ['1'],
+    ])
+  })
+})
+
+test('an UNSUBSCRIBE waits for a publish that it matches, and later changes keep their order', async () => {
+  const { client, routes, send } = await start()
+  await send(subscribeOf(1, 'in'), client.publishOf('in'), unsubscribeOf(2, 'in'), subscribeOf(3, 'other'))
   expect(routes.filters()).toEqual(['in'])
   await routes.commitAll()
   expect(client.lines()).toEqual(['suback 1', 'publish 0', 'unsuback 2', 'suback 3'])
