@@ -152,6 +152,12 @@ export class FileAuth implements AuthPlugin, MetricSource {
     return this.#checkPassword({ by: 'password', ...subject }, request, wait)
   }
 
+  knows(request: AuthRequest): boolean {
+    const mapping = this.#options.certificates?.(request.listener) ?? NO_CERTIFICATE_MAPPING
+    const claim = readClaim(request, mapping, this.#options.tenantFromUser)
+    return !claim.ok || (claim.user !== null && this.#current.rules.users.has(userKey(claim.tenant, claim.user)))
+  }
+
   /**
    * The authentication method of an offline client is no longer known. A user without a password in the users file is
    * assumed to have used a certificate, if certificate logins are enabled.

@@ -24,7 +24,7 @@ import { parseUserLimits } from '../tenant/user-limits.ts'
 import type { ClientIdBindings } from './builtin/bound-client-ids.ts'
 import { type ClaimedLogin, UNAVAILABLE } from './identity.ts'
 import { LoginOwners } from './login-owners.ts'
-import type { OfflineLimits, UserDirectory } from './offline-limits.ts'
+import type { OfflineLimits, RoleDirectory, UserDirectory } from './offline-limits.ts'
 
 /** Maximum different warnings about rules that one provider logs until the node restarts. */
 const WARNINGS_MAX = 1_000
@@ -46,17 +46,22 @@ export interface ClientAuth extends Pick<AuthPlugin, 'name' | 'generation'>, Met
   authenticate(request: AuthRequest, wait?: LoginWait): AuthResult | Promise<AuthResult>
   /** Reads credentials without verifying them. Returns null if the provider cannot. */
   claimedLogin?(request: AuthRequest): ClaimedLogin | null
-  authenticateExtended?(request: ExtendedAuthRequest): Promise<ExtendedAuthResult>
+  authenticateExtended?(request: ExtendedAuthRequest, wait?: LoginWait): Promise<ExtendedAuthResult>
+  /** Whether the session with this `limitsSource` belongs to a user of another provider than the identity's. */
+  isOtherProvider?(identity: Identity, source: string): boolean
   /** Returns the `listener` to store with a will or a delayed message for {@link mayPublishWill}, or '' for none. */
   storedListener?(listener: string, identity: Identity): string
   mayPublishWill(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>, listener?: string): boolean
 }
 
 /** A built-in provider also receives the tenant to which the login is attributed: see {@link LoginOwners}. */
-interface BuiltInAuth extends Pick<ClientAuth, 'claimedLogin'> {
+interface BuiltInAuth extends Pick<ClientAuth, 'claimedLogin' | 'authenticateExtended'> {
   /** False if the provider's options rule out {@link Identity.ownsClientId}. */
   readonly bindsClientIds?: boolean
   readonly directory?: UserDirectory
+  readonly roles?: RoleDirectory
+  /** Whether the login is this provider's to decide. It verifies nothing. */
+  knows?(request: AuthRequest): boolean
   /** Whether a tenant's access rules have changed since a generation. Without it, every change affects all tenants. */
   hasChanged?(tenant: string, generation: number): boolean
   authenticate(request: AuthRequest, owner: string, wait?: LoginWait): AuthResult | Promise<AuthResult>
@@ -77,11 +82,12 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
   /** True if the provider may set {@link Identity.ownsClientId}. */
   readonly bindsClientIds: boolean
   readonly directory: UserDirectory | undefined
+  readonly roles: RoleDirectory | undefined
   /**
    * Handles MQTT 5 enhanced authentication. Absent if the plugin does not implement it: clients then get 0x8C (bad
    * authentication method).
    */
-  readonly authenticateExtended?: (request: ExtendedAuthRequest) => Promise<ExtendedAuthResult>
+  readonly authenticateExtended?: (request: ExtendedAuthRequest, wait?: LoginWait) => Promise<ExtendedAuthResult>
   readonly #plugin: AuthPlugin
   readonly #guard: PluginGuard
   readonly #trusted: boolean
@@ -94,11 +100,12 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
     const declared = options.trusted ? (plugin as BuiltInAuth).bindsClientIds : undefined
     this.bindsClientIds = declared ?? !['none', 'file', 'builtin'].includes(plugin.name)
     this.directory = options.trusted ? (plugin as BuiltInAuth).directory : undefined
+    this.roles = options.trusted ? (plugin as BuiltInAuth).roles : undefined
     this.#plugin = plugin
     this.#guard = new PluginGuard(plugin.name, options)
     this.#trusted = options.trusted
     this.#logger = options.logger
-    if (plugin.authenticateExtended) this.authenticateExtended = (request) => this.#extended(request)
+    if (plugin.authenticateExtended) this.authenticateExtended = (request, wait) => this.#extended(request, wait)
   }
 
   get generation(): number {
@@ -128,6 +135,15 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
       this.#owners.learn(request, result)
       return this.#guarded(request, result)
     })
+  }
+
+  knows(request: AuthRequest): boolean {
+    try {
+      return this.#trusted && (this.#plugin as BuiltInAuth).knows?.(request) === true
+    } catch {
+      // The user's record is unreadable. Its login then fails in this provider, which reports it.
+      return true
+    }
   }
 
   claimedLogin(request: AuthRequest): ClaimedLogin | null {
@@ -161,11 +177,15 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
     if ('collect' in this.#plugin && typeof this.#plugin.collect === 'function') this.#plugin.collect(sink)
   }
 
-  async #extended(request: ExtendedAuthRequest): Promise<ExtendedAuthResult> {
+  async #extended(request: ExtendedAuthRequest, wait?: LoginWait): Promise<ExtendedAuthResult> {
+    const owner = this.#owners.of(request)
     const answer = await this.#guard.call<ExtendedAuthResult>(
       'authenticateExtended',
-      { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username, owner: this.#owners.of(request) },
-      () => this.#plugin.authenticateExtended!(request),
+      { tenant: DEFAULT_TENANT, clientId: request.clientId, user: request.username, owner, wait },
+      () =>
+        this.#trusted
+          ? (this.#plugin as BuiltInAuth).authenticateExtended!(request, wait)
+          : this.#plugin.authenticateExtended!(request),
       isExtendedAuthResult,
       () => UNAVAILABLE,
     )

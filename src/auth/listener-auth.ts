@@ -1,4 +1,5 @@
 import type { MetricLabels, MetricSink } from '../base/metrics.ts'
+import { isPromise } from '../base/scheduling/is-promise.ts'
 import type { Message } from '../model/message.ts'
 import type {
   AuthRequest,
@@ -13,15 +14,20 @@ import type { LoginWait } from '../plugin/login-wait.ts'
 import type { ClientIdBindings } from './builtin/bound-client-ids.ts'
 import type { ClientAuth, GuardedAuth } from './guard.ts'
 import { type ClaimedLogin, NO_ENHANCED_AUTH } from './identity.ts'
+import type { ListenerProviders } from './listener-providers.ts'
+import {
+  decodeSenderOrigin,
+  decodeSessionOrigin,
+  encodeSenderOrigin,
+  type LoginIdentity,
+  type LoginOrigin,
+} from './login-origin.ts'
 import { ALL_PERMISSIONS } from './none.ts'
 import { OfflineLimits } from './offline-limits.ts'
 import type { PasswordChecker } from './passwords/checker.ts'
 
 export interface ListenerAuthOptions {
-  /** The provider that `plugins.auth` selects. */
-  fallback: GuardedAuth
-  /** The providers of the listeners that select another one, by listener name. Listeners may share a provider. */
-  own: ReadonlyMap<string, GuardedAuth>
+  providers: ListenerProviders<GuardedAuth>
   /** The password checker that the providers share, or null if none of them checks passwords. */
   passwords: PasswordChecker | null
   tenantFromUser: boolean
@@ -31,7 +37,7 @@ export interface ListenerAuthOptions {
   certificateRoles?: boolean | undefined
 }
 
-/** Passes each authentication request to the provider of the client's listener. */
+/** Passes each authentication request to one provider of the client's listener. */
 export class ListenerAuth implements ClientAuth {
   readonly name: string
   readonly tenantFromUser: boolean
@@ -44,13 +50,16 @@ export class ListenerAuth implements ClientAuth {
 
   constructor(options: ListenerAuthOptions) {
     this.#options = options
-    this.name = options.fallback.name
+    this.name = options.providers
+      .of('')
+      .map(({ name }) => name)
+      .join()
     this.tenantFromUser = options.tenantFromUser
-    this.providers = [...new Set([options.fallback, ...options.own.values()])]
+    this.providers = options.providers.all
     this.marksSessions =
       options.certificateClientIds === true || this.providers.some(({ bindsClientIds }) => bindsClientIds)
     this.verifiesUsers = this.providers.some(({ name }) => name !== 'none')
-    this.offlineLimits = new OfflineLimits(options.fallback, options.own, options.certificateRoles === true)
+    this.offlineLimits = new OfflineLimits(options.providers, options.certificateRoles === true)
   }
 
   /** Increases when the generation of any provider does. Hot path: it is read for each batch of publishes. */
@@ -65,26 +74,33 @@ export class ListenerAuth implements ClientAuth {
     return (tenant) => tests.some((hasChanged) => hasChanged(tenant))
   }
 
+  storedListener(listener: string, identity: Identity): string {
+    const { providers } = this.#options
+    return encodeSenderOrigin(providers.storedName(listener), identity, providers.of(listener).length > 1)
+  }
+
   /**
-   * Names the listener if it has its own provider. The role of a client without a stored user follows after U+0000. To
-   * an earlier release that is an unknown listener, so it keeps the decision made at CONNECT.
+   * A provider that this node no longer uses has handed its users over, as after an import. Sessions of open listeners
+   * and restored ones name no provider.
    */
-  storedListener(listener: string, { attributes }: Identity): string {
-    const name = this.#options.own.has(listener) ? listener : ''
-    const role = this.#providerOf(listener).name === 'builtin' ? attributes.certificateRole : undefined
-    return role === undefined ? name : `${name}\0${role}`
+  isOtherProvider({ provider }: LoginIdentity, source: string): boolean {
+    const stored = decodeSessionOrigin(source).provider
+    return provider !== undefined && stored !== provider && this.#options.providers.named(stored) !== undefined
   }
 
   authenticate(request: AuthRequest, wait?: LoginWait): AuthResult | Promise<AuthResult> {
-    return this.#providerOf(request.listener).authenticate(request, wait)
+    const provider = this.#providerFor(request)
+    const response = provider.authenticate(request, wait)
+    return isPromise(response) ? response.then((result) => from(provider, result)) : from(provider, response)
   }
 
   claimedLogin(request: AuthRequest): ClaimedLogin | null {
-    return this.#providerOf(request.listener).claimedLogin(request)
+    return this.#providerFor(request).claimedLogin(request)
   }
 
-  async authenticateExtended(request: ExtendedAuthRequest): Promise<ExtendedAuthResult> {
-    return (await this.#providerOf(request.listener).authenticateExtended?.(request)) ?? NO_ENHANCED_AUTH
+  async authenticateExtended(request: ExtendedAuthRequest, wait?: LoginWait): Promise<ExtendedAuthResult> {
+    const provider = this.#options.providers.of(request.listener).find((each) => each.authenticateExtended)
+    return provider ? from(provider, await provider.authenticateExtended!(request, wait)) : NO_ENHANCED_AUTH
   }
 
   /**
@@ -92,20 +108,24 @@ export class ListenerAuth implements ClientAuth {
    * If this node lacks that provider, the decision made at CONNECT stands.
    */
   mayPublishWill(client: AwayClient, will: Pick<Message, 'topic' | 'qos' | 'retain'>, stored = ''): boolean {
-    const [listener, certificateRole] = stored.split('\0')
-    const provider = listener ? this.#options.own.get(listener) : this.#options.fallback
-    return (
-      provider?.mayPublishWill(certificateRole === undefined ? client : { certificateRole, ...client }, will) ?? true
-    )
+    const origin = decodeSenderOrigin(stored)
+    const { listener, provider, certificateRole, tokenRoles } = origin
+    if (tokenRoles !== undefined)
+      return this.#permissionsOf(client, origin)?.publish(will.topic, will.qos, will.retain) !== false
+    const sender = certificateRole === undefined ? client : { certificateRole, ...client }
+    return this.#options.providers.find(listener, provider)?.mayPublishWill(sender, will) ?? true
   }
 
   /**
-   * Returns the current permissions of an offline client. They are unknown if only a login yields them, or if the
-   * listeners have different providers.
+   * Returns the current permissions of an offline client. They are unknown if only a login yields them, or if the node
+   * has several providers and the session's `source` names none.
    */
-  offlinePermissions(client: AwayClient): Permissions | undefined {
+  offlinePermissions(client: AwayClient, source = ''): Permissions | undefined {
     if (!this.verifiesUsers) return ALL_PERMISSIONS
-    return this.providers.length === 1 ? this.providers[0]!.directory?.permissionsOf?.(client) : undefined
+    const origin = decodeSessionOrigin(source)
+    return origin.provider !== undefined || this.providers.length === 1
+      ? this.#permissionsOf(client, origin)
+      : undefined
   }
 
   /** Reports each series once. Providers of the same kind have the same series, whose values are added up. */
@@ -127,7 +147,30 @@ export class ListenerAuth implements ClientAuth {
     this.#options.passwords?.collect(sink)
   }
 
-  #providerOf(listener: string): GuardedAuth {
-    return this.#options.own.get(listener) ?? this.#options.fallback
+  #permissionsOf(client: AwayClient, { provider, listener, tokenRoles }: LoginOrigin): Permissions | undefined {
+    const { providers } = this.#options
+    if (tokenRoles !== undefined) return providers.named(provider)?.roles?.permissionsOf(client, tokenRoles)
+    return providers.find(listener, provider)?.directory?.permissionsOf?.(client)
   }
+
+  /**
+   * Chooses the one provider that decides a login. A token names its own user, so it goes to `jwt`. Any other login goes
+   * to the first provider that has its user, or else to the last, which refuses an unknown user like a wrong password.
+   */
+  #providerFor(request: AuthRequest): GuardedAuth {
+    const providers = this.#options.providers.of(request.listener)
+    if (providers.length === 1) return providers[0]!
+    const tokens = providers.find(({ name }) => name === 'jwt')
+    if (tokens?.knows(request)) return tokens
+    const others = providers.filter((provider) => provider !== tokens)
+    return others.find((provider) => provider === others.at(-1) || provider.knows(request))!
+  }
+}
+
+/** Names the provider in an identity. A guest of a users file counts as its user, but an open listener has no users. */
+function from<Result extends ExtendedAuthResult | AuthResult>({ name }: GuardedAuth, result: Result): Result {
+  if (result.result !== 'accepted' || name === 'none') return result
+  const { provider: _, tokenRoles, ...rest }: LoginIdentity = result.identity
+  // A plugin's identity may have fields of these names.
+  return { ...result, identity: { provider: name, tokenRoles: name === 'jwt' ? tokenRoles : undefined, ...rest } }
 }

@@ -1,12 +1,8 @@
-/**
- * Finds the limits of a client that is offline. Its session stores their *source*, which is one of:
- *
- *     (empty)                                   the login had no queue limits
- *     JSON object                               the queue limits of the login, which cannot be looked up again
- *     provider 0x00 listener [0x00 role]        the user's current limits; see `ClientAuth.storedListener`
- */
-import type { AwayClient, Identity, Permissions } from '../plugin/contract.ts'
+/** Finds the limits of a client that is offline. Its session stores their *source*: see `login-origin.ts`. */
+import type { AwayClient, Permissions } from '../plugin/contract.ts'
 import type { ClientLimits } from '../tenant/user-limits.ts'
+import type { ListenerProviders } from './listener-providers.ts'
+import { decodeSessionOrigin, encodeSessionOrigin, type LoginIdentity } from './login-origin.ts'
 
 /** `unavailable`: this node has not loaded the users. `unknown`: it has no way to find the limits. */
 export type FoundLimits = ClientLimits | undefined | 'unavailable' | 'unknown'
@@ -20,53 +16,59 @@ export interface UserDirectory {
   permissionsOf?(client: AwayClient): Permissions | undefined
 }
 
+/** The stored roles, as a provider applies them to the clients whose tokens select them. */
+export interface RoleDirectory extends Pick<UserDirectory, 'revision'> {
+  /** @param own the limits of the token, which come first */
+  limitsOf(tenant: string, roles: readonly string[], own: ClientLimits): FoundLimits
+  /** Returns undefined if this node has not loaded the roles. */
+  permissionsOf(client: AwayClient, roles: readonly string[]): Permissions | undefined
+}
+
 interface Provider {
   readonly name: string
   readonly directory: UserDirectory | undefined
+  readonly roles?: RoleDirectory | undefined
 }
 
 export class OfflineLimits {
-  readonly #fallback: Provider
-  readonly #own: ReadonlyMap<string, Provider>
+  readonly #providers: ListenerProviders<Provider>
   /** The providers that can give a client limits. */
   readonly #limiting: readonly Provider[]
   readonly #hasCertificateRoles: boolean
 
-  /**
-   * @param own the providers of the listeners that do not use `fallback`, by listener name
-   * @param hasCertificateRoles whether a listener admits clients without a stored user
-   */
-  constructor(fallback: Provider, own: ReadonlyMap<string, Provider>, hasCertificateRoles: boolean) {
-    this.#fallback = fallback
-    this.#own = own
-    this.#limiting = [...new Set([fallback, ...own.values()])].filter(({ name }) => name !== 'none')
+  /** @param hasCertificateRoles whether a listener admits clients without a stored user */
+  constructor(providers: ListenerProviders<Provider>, hasCertificateRoles: boolean) {
+    this.#providers = providers
+    this.#limiting = providers.all.filter(({ name }) => name !== 'none')
     this.#hasCertificateRoles = hasCertificateRoles
   }
 
   revision(tenant: string): number {
     let sum = 0
-    for (let i = 0; i < this.#limiting.length; i++) sum += this.#limiting[i]!.directory?.revision(tenant) ?? 0
+    for (let i = 0; i < this.#limiting.length; i++) {
+      const { directory, roles } = this.#limiting[i]!
+      sum += (directory ?? roles)?.revision(tenant) ?? 0
+    }
     return sum
   }
 
-  sourceOf(listener: string, { limits, attributes: { certificateRole } }: Identity): string {
-    const { name, directory } = this.#own.get(listener) ?? this.#fallback
-    if (directory !== undefined) {
-      const source = `${name}\0${this.#own.has(listener) ? listener : ''}`
-      return certificateRole === undefined ? source : `${source}\0${certificateRole}`
-    }
-    return limits === undefined ? '' : JSON.stringify(limits, ['queueMessagesMax', 'queueBytesMax', 'queueDropPolicy'])
+  sourceOf(listener: string, identity: LoginIdentity): string {
+    const isByName = this.#providers.named(identity.provider)?.directory !== undefined
+    return encodeSessionOrigin(this.#providers.storedName(listener), identity, isByName)
   }
 
   /** @param source null for a session that an earlier release stored, or that was restored from a backup */
   lookUp(tenant: string, user: string, source: string | null): FoundLimits {
     if (source === null) return this.#infer(tenant, user)
-    if (source === '') return undefined
-    if (source.startsWith('{')) return JSON.parse(source) as ClientLimits
-    const [name, listener, certificateRole] = source.split('\0')
-    const provider = listener ? this.#own.get(listener) : this.#fallback
-    if (provider?.directory === undefined || provider.name !== name) return 'unknown'
-    const found = provider.directory.limitsOf(tenant, user, certificateRole)
+    const { provider, listener, certificateRole, tokenRoles, limits } = decodeSessionOrigin(source)
+    if (tokenRoles !== undefined) {
+      const roles = this.#providers.named(provider)?.roles
+      return roles === undefined ? 'unknown' : roles.limitsOf(tenant, tokenRoles, limits!)
+    }
+    if (limits !== undefined) return limits
+    const directory = this.#providers.find(listener, provider)?.directory
+    if (directory === undefined) return 'unknown'
+    const found = directory.limitsOf(tenant, user, certificateRole)
     return found === 'no-user' ? undefined : found
   }
 

@@ -1,4 +1,5 @@
-import type { Config } from './schema.ts'
+import { providerNames } from '../auth/provider-names.ts'
+import type { Config, ListenerConfig } from './schema.ts'
 
 /** An auth provider that a configuration selects. */
 export interface AuthProviderConfig {
@@ -12,18 +13,29 @@ export interface AuthProviderConfig {
 }
 
 /**
- * Returns the provider of `plugins.auth`, followed by that of each enabled listener which selects another. Listeners
+ * Returns the providers of `plugins.auth`, followed by those of each enabled listener which selects others. Listeners
  * count even without the mqtt role, because a node with the inbox role authorizes the wills of their clients.
  */
 export function authProviders({ plugins, mqtt }: Config): AuthProviderConfig[] {
-  const providers: AuthProviderConfig[] = [{ key: 'plugins', listener: null, auth: plugins.auth, authFile: null }]
+  const providers = providerNames(plugins.auth).map(
+    (auth): AuthProviderConfig => ({ key: 'plugins', listener: null, auth, authFile: null }),
+  )
   for (const [listener, options] of Object.entries(mqtt.listeners)) {
-    const auth = options.auth ?? plugins.auth
-    const authFile = auth === 'file' && options.authFile.path !== null ? options.authFile : null
-    if (!options.enabled || (auth === plugins.auth && authFile === null)) continue
-    providers.push({ key: `mqtt.listeners.${listener}`, listener, auth, authFile })
+    const names = listenerProviders(options, plugins)
+    const authFile = names.includes('file') && options.authFile.path !== null ? options.authFile : null
+    if (!options.enabled || (names.join() === plugins.auth && authFile === null)) continue
+    for (const auth of names)
+      providers.push({ key: `mqtt.listeners.${listener}`, listener, auth, authFile: auth === 'file' ? authFile : null })
   }
   return providers
+}
+
+/** Returns the providers that check a listener's logins. */
+export function listenerProviders(
+  { auth }: Pick<ListenerConfig, 'auth'>,
+  plugins: Pick<Config['plugins'], 'auth'>,
+): string[] {
+  return providerNames(auth ?? plugins.auth)
 }
 
 /** True if any provider compares passwords with hashes. */

@@ -2,6 +2,7 @@ import { isIP } from 'node:net'
 import { checkFirstUser } from '../auth/builtin/first-user.ts'
 import { checkJwtOptions } from '../auth/jwt/options.ts'
 import { checkPostgresOptions } from '../auth/postgres/options.ts'
+import { checkProviderList, providerNames } from '../auth/provider-names.ts'
 import { isLoopback } from '../base/net/loopback.ts'
 import { maskUrl } from '../base/text/redaction.ts'
 import { isStateful, STATEFUL_ROLES } from '../cluster/roles.ts'
@@ -21,7 +22,7 @@ import {
   STREAMS_MAX,
   STREAMS_PER_TENANT_MAX,
 } from '../stream/index.ts'
-import { usesAuth } from './auth-providers.ts'
+import { listenerProviders, usesAuth } from './auth-providers.ts'
 import { checkClientCertificates } from './client-certificates.ts'
 import type { Config, ListenerConfig } from './schema.ts'
 import { splitSecrets } from './secret-list.ts'
@@ -48,6 +49,7 @@ export function checkRules(config: Config): string[] {
     ...checkConfiguredGroups(config.groups),
     ...checkWorkers(config),
     ...checkListenerAuth(config),
+    ...checkProviderLists(config),
   )
   if (usesAuth(config, 'file') && config.plugins.authFile.path === null) {
     problems.push("plugins.authFile.path: is required with plugins.auth: 'file'; create the file with `flockmq passwd`")
@@ -136,9 +138,17 @@ function checkListenerAuth({ mqtt, plugins }: Config): string[] {
   return Object.entries(mqtt.listeners).flatMap(([name, { enabled, auth, authFile }]) => {
     const key = `mqtt.listeners.${name}`
     if (!enabled || (authFile.path === null && authFile.acl === null && authFile.guests === 'none')) return []
-    if ((auth ?? plugins.auth) !== 'file') return [`${key}.authFile: needs ${key}.auth: file`]
+    if (!listenerProviders({ auth }, plugins).includes('file')) return [`${key}.authFile: needs ${key}.auth: file`]
     if (authFile.path !== null) return []
     return [`${key}.authFile.path: is required with the other authFile options, because none is inherited`]
+  })
+}
+
+function checkProviderLists({ mqtt, plugins }: Config): string[] {
+  const listeners = Object.entries(mqtt.listeners).map(([name, { auth }]) => [`mqtt.listeners.${name}`, auth] as const)
+  return [['plugins', plugins.auth] as const, ...listeners].flatMap(([key, auth]) => {
+    const problem = auth === null ? null : checkProviderList(providerNames(auth))
+    return problem === null ? [] : `${key}.auth: ${problem}`
   })
 }
 

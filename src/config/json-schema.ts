@@ -89,7 +89,10 @@ function ofOption(spec: OptionSpec): object {
     case 'string':
       return {
         ...common,
-        type: ['string', 'null'],
+        type: spec.combinable ? ['string', 'array', 'null'] : ['string', 'null'],
+        ...(spec.combinable && {
+          items: { anyOf: [{ enum: [...spec.keywords!] }, anyCase(spec.keywords!), REFERENCE] },
+        }),
         ...(spec.pattern === undefined ? { minLength: 1 } : { pattern: `${spec.pattern}|${REFERENCE.pattern}` }),
       }
     case 'secret':

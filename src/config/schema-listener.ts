@@ -1,4 +1,5 @@
 import { AUTH_FILE_OPTIONS } from '../auth/file-options.ts'
+import { PROVIDER_NAMES } from '../auth/provider-names.ts'
 import type { OptionTable } from '../base/options/option.ts'
 import { LISTENER_TYPES } from '../mqtt/listener/types.ts'
 import { RESUMPTION_SECONDS_MAX, TLS_VERSIONS } from '../rpc/tls/tls-policy.ts'
@@ -78,9 +79,10 @@ export const LISTENER_OPTIONS = {
     path: true,
     default: null,
     absent: 'plugins.auth applies',
-    keywords: ['none', 'builtin', 'file', 'jwt', 'http', 'postgres'],
+    keywords: PROVIDER_NAMES,
+    combinable: true,
     sentence:
-      "Authentication and authorization provider of this listener: 'none', 'builtin', 'file', 'jwt', 'http', 'postgres', or a module. Its options are under `plugins`.",
+      "Authentication and authorization provider of this listener: 'none', 'builtin', 'file', 'jwt', 'http', 'postgres', a list such as [builtin, jwt], or a module. Its options are under `plugins`.",
   },
   authFile: {
     type: 'group',

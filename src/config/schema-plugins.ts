@@ -2,6 +2,7 @@ import { AUTH_FILE_OPTIONS } from '../auth/file-options.ts'
 import { AUTH_HTTP_OPTIONS } from '../auth/http/options.ts'
 import { JWT_OPTIONS } from '../auth/jwt/options.ts'
 import { AUTH_POSTGRES_OPTIONS } from '../auth/postgres/options.ts'
+import { PROVIDER_NAMES } from '../auth/provider-names.ts'
 import type { OptionTable } from '../base/options/option.ts'
 import { ROLES } from '../cluster/roles.ts'
 import { SINK_OPTIONS } from '../events/sinks/options.ts'
@@ -14,9 +15,10 @@ export const PLUGIN_OPTIONS = {
     type: 'string',
     path: true,
     default: 'none',
-    keywords: ['none', 'builtin', 'file', 'jwt', 'http', 'postgres'],
+    keywords: PROVIDER_NAMES,
+    combinable: true,
     sentence:
-      "Authentication and authorization provider: 'none' (allows everything), 'builtin' (users stored in the cluster), 'file', 'jwt', 'http', 'postgres', or a module.",
+      "Authentication and authorization provider: 'none' (allows everything), 'builtin' (users stored in the cluster), 'file', 'jwt', 'http', 'postgres', or a module. A list such as [builtin, jwt] accepts the logins of several.",
   },
   tenantFromUser: {
     type: 'boolean',

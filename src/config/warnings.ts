@@ -5,7 +5,7 @@ import { postgresWarnings } from '../postgres-client/postgres.ts'
 import { presencePatternWarnings } from '../tenant/presence-clients.ts'
 import { defaultSettings, type TenantSettings } from '../tenant/settings.ts'
 import { ineffectiveSettings } from '../tenant/settings-warnings.ts'
-import { checksPasswords, usesAuth } from './auth-providers.ts'
+import { checksPasswords, listenerProviders, usesAuth } from './auth-providers.ts'
 import type { Config, ListenerConfig } from './schema.ts'
 import { resemblesList, SECRET_LENGTH_MIN } from './secret-list.ts'
 import { cipherWarnings } from './tls-settings.ts'
@@ -167,15 +167,20 @@ function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, Listen
       unused.push([under(key, 'connectionsMax'), `above mqtt.limits.connectionsMax (${mqtt.limits.connectionsMax})`])
     }
     const auth = listener.auth ?? plugins.auth
-    if (auth === 'jwt' || auth === 'http') {
+    const providers = listenerProviders(listener, plugins)
+    if (providers.every((each) => each === 'jwt' || each === 'http')) {
       const setting = listener.auth === null ? 'plugins.auth' : 'auth'
       unused.push([under(key, 'tls.userFromCert'), `with ${setting}: ${auth}, which names the user itself`])
     }
-    if (auth !== 'builtin')
-      unused.push([under(key, 'tls.roleFromCert', 'tls.certRole'), `with auth: ${auth}; only builtin has roles`])
+    if (!providers.includes('builtin'))
+      unused.push([
+        under(key, 'tls.roleFromCert', 'tls.certRole'),
+        `with auth: ${auth}; only builtin gives roles to certificates`,
+      ])
     // Warn that `tls.ca` has no effect only if the authentication method is known to ignore client certificates. That
     // is not known for a webhook or a plugin module, because they receive the certificate and might check it.
-    const ignoresCertificate = ['none', 'builtin', 'file', 'jwt'].includes(auth) && tls.userFromCert === 'none'
+    const ignoresCertificate =
+      providers.every((each) => ['none', 'builtin', 'file', 'jwt'].includes(each)) && tls.userFromCert === 'none'
     if (usesTls(type) && ignoresCertificate && tls.clientIdFromCert === 'none' && !tls.requireClientCert) {
       unused.push([
         under(key, 'tls.ca'),

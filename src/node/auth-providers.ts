@@ -4,8 +4,11 @@ import { type AuthChoice, chooseAuth } from '../auth/factory.ts'
 import { FileAuth } from '../auth/file.ts'
 import type { AuthFiles } from '../auth/file-options.ts'
 import { GuardedAuth } from '../auth/guard.ts'
+import type { JwtAuth } from '../auth/jwt/index.ts'
 import { ListenerAuth } from '../auth/listener-auth.ts'
+import { ListenerProviders } from '../auth/listener-providers.ts'
 import { PasswordChecker } from '../auth/passwords/checker.ts'
+import { providerNames } from '../auth/provider-names.ts'
 import { BrokerError, errorMessage } from '../base/errors.ts'
 import type { RecordReader } from '../kv/records/index.ts'
 import type { AuthPlugin } from '../plugin/contract.ts'
@@ -14,7 +17,7 @@ import type { TrustItem } from './trust/item.ts'
 import { loadedAuth } from './trust/loaded-auth.ts'
 
 export interface AuthProvidersOptions extends AuthChoice {
-  /** The listeners that select another provider than `auth`. A null `authFile` stands for the node's. */
+  /** The providers of the listeners that select others than `auth`, in order. A null `authFile` stands for the node's. */
   listeners?: readonly { listener: string | null; auth: string; authFile: AuthFiles | null }[]
   /** True if a listener takes client ids from certificates. */
   certificateClientIds?: boolean
@@ -31,7 +34,7 @@ export interface AuthProviders {
   readonly passwords: PasswordChecker
   /** The providers that wrap a plugin of the user's. */
   readonly userProviders: readonly GuardedAuth[]
-  /** Gives the built-in auth plugin (`auth: builtin`) access to the users and roles that are stored in the cluster. */
+  /** Gives the providers `builtin` and `jwt` access to the users and roles that are stored in the cluster. */
   attachRecords(records: RecordReader): void
   /**
    * Sets the paths of the users file and ACL file of `plugins.authFile`, or of a listener's `authFile`, and reloads the
@@ -77,11 +80,14 @@ export async function startAuthProviders(
     }
     return providers.get(key)!.guarded
   }
-  const fallback = await provide(options.auth)
-  const own = new Map<string, GuardedAuth>()
+  const fallback: GuardedAuth[] = []
+  const own = new Map<string, GuardedAuth[]>()
   try {
+    for (const auth of providerNames(options.auth)) fallback.push(await provide(auth))
     for (const { listener, auth, authFile } of listeners) {
-      if (listener !== null) own.set(listener, await provide(auth, authFile ? { listener, authFile } : undefined))
+      if (listener === null) continue
+      const provider = await provide(auth, authFile ? { listener, authFile } : undefined)
+      own.set(listener, [...(own.get(listener) ?? []), provider])
     }
   } catch (error) {
     await Promise.allSettled([...providers.values()].map(({ trusted, guarded }) => trusted && guarded.stop()))
@@ -91,8 +97,7 @@ export async function startAuthProviders(
     ([key, { plugin }]) => key === 'postgres' || plugin instanceof FileAuth || plugin instanceof BuiltinAuth,
   )
   const auth = new ListenerAuth({
-    fallback,
-    own,
+    providers: new ListenerProviders(fallback, own),
     passwords: checksPasswords ? passwords : null,
     tenantFromUser,
     certificateClientIds: options.certificateClientIds,
@@ -103,8 +108,11 @@ export async function startAuthProviders(
     passwords,
     userProviders: [...providers.values()].flatMap(({ trusted, guarded }) => (trusted ? [] : [guarded])),
     attachRecords(records) {
-      for (const { plugin } of providers.values())
+      for (const [key, { plugin }] of providers) {
         if (plugin instanceof BuiltinAuth) auth.bindings = plugin.attach(records)
+        // The JWT provider is loaded on demand, so its class is not imported here.
+        if (key === 'jwt') (plugin as JwtAuth).attach(records)
+      }
     },
     hasFileUsers: (tenant) =>
       [...providers.values()].some(({ plugin }) => plugin instanceof FileAuth && plugin.hasUsersOf(tenant)),

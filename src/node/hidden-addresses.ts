@@ -5,6 +5,7 @@
 import type { BanGossip } from '../auth/bans/ban-list.ts'
 import type { Logger } from '../base/logging.ts'
 import { parseAddress, parseRange } from '../base/net/ip-ranges.ts'
+import { listenerProviders } from '../config/auth-providers.ts'
 import type { Config } from '../config/index.ts'
 import type { ConnectionInfo } from '../mqtt/listener/index.ts'
 import { servesHttp, usesWebSocket } from '../mqtt/listener/types.ts'
@@ -38,7 +39,9 @@ export class HiddenAddresses {
   listeners(provider?: string): string[] {
     const { mqtt, plugins } = this.#parts.config
     return Object.entries(mqtt.listeners)
-      .filter(([, { enabled, auth }]) => enabled && (provider === undefined || provider === (auth ?? plugins.auth)))
+      .filter(
+        ([, each]) => each.enabled && (provider === undefined || listenerProviders(each, plugins).includes(provider)),
+      )
       .map(([name]) => name)
   }
 

@@ -1,6 +1,6 @@
 /**
- * Signals that a login has begun to wait for a password hash, the guess limit or the delay of a refusal. These waits
- * have their own bounds, and show neither overload nor a failing plugin, so admission control and plugin guards stop
+ * Signals that a login has begun to wait for a password hash, the guess limit, the delay of a refusal or a JWT key set.
+ * These waits have their own bounds, and show neither overload nor a failing plugin, so admission control and plugin guards stop
  * counting the login.
  */
 export class LoginWait {

@@ -98,6 +98,16 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
     return this.#checkPassword(accounts, { by: 'password', ...subject }, request, wait)
   }
 
+  /** While the users are not loaded, any name may be one of them. */
+  knows(request: AuthRequest): boolean {
+    const mapping = this.#options.certificates?.(request.listener) ?? NO_CERTIFICATE_MAPPING
+    const claim = readClaim(request, mapping, this.#options.tenantFromUser)
+    if (!claim.ok) return true
+    if (claim.user === null) return false
+    if (claim.proven && ((mapping.roleFrom ?? 'none') !== 'none' || mapping.role)) return true
+    return !this.#accounts?.records.loaded || this.#accounts.find(claim.tenant, claim.user) !== null
+  }
+
   claimedLogin(request: AuthRequest): ClaimedLogin | null {
     const { certificates, tenantFromUser } = this.#options
     const claim = readClaim(request, certificates?.(request.listener) ?? NO_CERTIFICATE_MAPPING, tenantFromUser)

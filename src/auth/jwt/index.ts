@@ -1,11 +1,11 @@
 import { resolve } from 'node:path'
-import { decodeJwt, decodeProtectedHeader, errors, type JWTHeaderParameters, type JWTPayload, jwtVerify } from 'jose'
+import { decodeJwt } from 'jose'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { describeStatus, HttpClient, type HttpEnvironment } from '../../base/net/http-client.ts'
-import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
 import type { Clock } from '../../base/time/clock.ts'
+import type { RecordReader } from '../../kv/records/index.ts'
 import type {
   AuthPlugin,
   AuthRequest,
@@ -13,12 +13,15 @@ import type {
   ExtendedAuthRequest,
   ExtendedAuthResult,
 } from '../../plugin/contract.ts'
+import type { LoginWait } from '../../plugin/login-wait.ts'
 import { type ClaimedLogin, refused } from '../identity.ts'
 import { readClaimedLogin, readIdentity } from './claims.ts'
 import { RemoteKeys } from './jwks.ts'
-import { SigningKeys, signedBy } from './key-revocation.ts'
-import { FileKeys, KEY_SET_BYTES_MAX, type Key, type KeySource, secretKey } from './keys.ts'
+import { SigningKeys } from './key-revocation.ts'
+import { FileKeys, KEY_SET_BYTES_MAX, type KeySource, secretKey } from './keys.ts'
 import type { JwtOptions } from './options.ts'
+import { TokenRoles } from './token-roles.ts'
+import { isToken, type Verified, verifyToken } from './verify.ts'
 
 export interface JwtContext {
   clock: Clock
@@ -28,25 +31,20 @@ export interface JwtContext {
   http?: HttpEnvironment | undefined
 }
 
-interface Verified {
-  payload: JWTPayload
-  /** The key that verified the signature. */
-  key: Key
-}
-
 /**
  * Timeout for fetching the JWT key set. It is shorter than the default timeout for plugin calls; see `node/plugins.ts`.
  */
 const FETCH_MS_MAX = 3_000
 
 /**
- * Implements `auth: jwt`. Clients present a signed token (RFC 7519) with their identity, permissions and expiry time.
+ * Implements `auth: jwt`. Clients present a signed token (RFC 7519) with their identity, roles or permissions, and expiry time.
  * The connection is closed when the token expires, unless the client re-authenticates with a new one first (MQTT 5.0
  * 4.12.1).
  */
 export class JwtAuth implements AuthPlugin, MetricSource {
   readonly name = 'jwt'
   readonly bindsClientIds: boolean
+  readonly roles = new TokenRoles()
   readonly #options: JwtOptions
   readonly #context: JwtContext
   readonly #signers: SigningKeys
@@ -75,16 +73,21 @@ export class JwtAuth implements AuthPlugin, MetricSource {
           })
     if (this.#client !== null) this.#keys = this.#remote(this.#client)
     else if (options.keyFile !== null)
-      this.#keys = new FileKeys(resolve(folder, options.keyFile), { clock, logger, signers: this.#signers })
+      this.#keys = new FileKeys(resolve(folder, options.keyFile), {
+        clock,
+        logger,
+        signers: this.#signers,
+        checksAudience: options.audience.length > 0,
+      })
     else this.#keys = secretKey(options.secret!)
   }
 
   /**
-   * A number that changes when a JWT signing key is revoked, so that connections recheck their permissions. This does
-   * not apply to a configured shared secret, which can only be revoked by a restart.
+   * Increases when a role changes or a signing key is revoked, so that connections recheck their permissions. A shared
+   * secret can only be revoked by a restart.
    */
   get generation(): number {
-    return this.#signers.generation
+    return this.#signers.generation + this.roles.generation
   }
 
   /** The keys of `keyFile`, or null if the keys have another source. */
@@ -93,23 +96,27 @@ export class JwtAuth implements AuthPlugin, MetricSource {
   }
 
   async start(): Promise<void> {
-    const { audience, jwks } = this.#options
-    if (audience.length === 0 && jwks !== null) {
-      const message =
-        'JWT audience is not checked, so tokens issued for other services are accepted: set plugins.authJwt.audience'
-      this.#context.logger.warn({ jwks: new URL(jwks).origin }, message)
-    }
     await this.#keys.start()
   }
 
+  /** Gives the provider the stored roles. Until they are loaded, a token that needs them is refused with 0x88. */
+  attach(records: RecordReader): void {
+    this.roles.attach(records)
+  }
+
   async stop(): Promise<void> {
+    this.roles.close()
     this.#keys.stop()
     this.#client?.close()
   }
 
-  authenticate(request: AuthRequest): AuthResult | Promise<AuthResult> {
+  authenticate(request: AuthRequest, _owner?: string, wait?: LoginWait): AuthResult | Promise<AuthResult> {
     const token = this.#tokenOf(request)
-    return token ? this.#authenticateToken(token, request) : refused(0x86, 'a token is required')
+    return token ? this.#authenticateToken(token, request, wait) : refused(0x86, 'a token is required')
+  }
+
+  knows(request: AuthRequest): boolean {
+    return isToken(this.#tokenOf(request) ?? '')
   }
 
   /** Throws if the token is malformed. */
@@ -119,12 +126,12 @@ export class JwtAuth implements AuthPlugin, MetricSource {
   }
 
   /** Handles MQTT 5 enhanced authentication. The authentication data is the JWT, so the exchange has a single step. */
-  async authenticateExtended(request: ExtendedAuthRequest): Promise<ExtendedAuthResult> {
+  async authenticateExtended(request: ExtendedAuthRequest, wait?: LoginWait): Promise<ExtendedAuthResult> {
     const { method, data } = request
     if (method !== this.#options.method)
       return refused(0x8c, `the authentication method must be "${this.#options.method}"`)
     if (data === null) return refused(0x86, 'a token is required as the authentication data')
-    const result = await this.#authenticateToken(Buffer.from(data).toString(), request)
+    const result = await this.#authenticateToken(Buffer.from(data).toString(), request, wait)
     return result.result === 'accepted' ? { ...result, data: null } : result
   }
 
@@ -138,55 +145,17 @@ export class JwtAuth implements AuthPlugin, MetricSource {
     return this.#options.tokenFrom === 'username' ? username : password && Buffer.from(password).toString()
   }
 
-  async #authenticateToken(token: string, request: AuthRequest): Promise<AuthResult> {
-    const verified = await this.#verify(token)
-    const result =
-      typeof verified === 'string'
-        ? refused(0x86, verified)
-        : readIdentity(verified.payload, request.clientId, this.#options)
-    if (result.result === 'refused') {
-      this.#refused++
-      return result
-    }
-    this.#accepted++
-    const { key } = verified as Verified
-    if (key instanceof Uint8Array) return result
-    const permissions = signedBy(this.#signers.of(key), result.identity.permissions)
-    return { ...result, identity: { ...result.identity, permissions } }
+  async #authenticateToken(token: string, request: AuthRequest, wait?: LoginWait): Promise<AuthResult> {
+    const verified = await verifyToken(token, this.#keys, this.#options, this.#context.clock.now(), wait)
+    const result = typeof verified === 'string' ? refused(0x86, verified) : this.#identify(verified, request.clientId)
+    if (result.result === 'refused') this.#refused++
+    else this.#accepted++
+    return result
   }
 
-  /** Returns the verified token, or the reason for rejecting it. */
-  async #verify(token: string): Promise<Verified | string> {
-    const { algorithms, issuer, audience, clockToleranceSeconds, expiryRequired } = this.#options
-    const options = {
-      algorithms: [...algorithms],
-      clockTolerance: clockToleranceSeconds,
-      currentDate: new Date(this.#context.clock.now()),
-      requiredClaims: expiryRequired ? ['exp'] : [],
-      ...(issuer.length === 0 ? {} : { issuer: [...issuer] }),
-      ...(audience.length === 0 ? {} : { audience: [...audience] }),
-    }
-    try {
-      const header = decodeProtectedHeader(token) as JWTHeaderParameters
-      if (!algorithms.includes(header.alg)) return 'the token uses a signature algorithm that is not allowed'
-      for (const key of await this.#keys.keysFor(header)) {
-        try {
-          return { payload: (await jwtVerify(token, key, options)).payload, key }
-        } catch (error) {
-          if (!(error instanceof errors.JWSSignatureVerificationFailed)) throw error
-        }
-      }
-      return 'the token is not signed by a known key'
-    } catch (error) {
-      if (error instanceof errors.JWTExpired) return 'the token has expired'
-      if (error instanceof errors.JWTClaimValidationFailed) return `the token has an invalid "${error.claim}" claim`
-      // The JWT library throws a TypeError for input that is not a JWT at all.
-      if (error instanceof errors.JOSEError || error instanceof TypeError) return 'the token is malformed'
-      if (error instanceof BrokerError) throw error
-      // An unusable signing key should fail only the JWTs that refer to it. So throw an error type that the auth
-      // plugin's circuit breaker ignores. If the breaker opened, all logins would fail.
-      throw new InvalidPluginResponse((error as Error).message, { cause: error })
-    }
+  #identify({ payload, key }: Verified, clientId: string): AuthResult {
+    const signer = key instanceof Uint8Array ? undefined : this.#signers.of(key)
+    return readIdentity(payload, clientId, this.#options, this.roles, signer)
   }
 
   #remote(client: HttpClient): RemoteKeys {

@@ -4,6 +4,7 @@ import type { Logger } from '../../base/logging.ts'
 import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
+import type { LoginWait } from '../../plugin/login-wait.ts'
 import { KEY_REVOCATION_MS, type SigningKeys } from './key-revocation.ts'
 import { type Key, KeySet, type KeySource } from './keys.ts'
 
@@ -27,11 +28,18 @@ export interface RemoteKeysOptions {
 const PAUSE_MS = 5_000
 /** A token without a key id is verified with every key of its type. */
 const KEYS_MAX = 1000
+/** Maximum tokens that wait for the next fetch. Further ones are refused temporarily. */
+const WAITING_MAX = 1024
+
+/** The tokens that wait for a fetch which has not begun. */
+interface NextFetch extends PromiseWithResolvers<void> {
+  waiting: number
+}
 
 /**
  * A key set from a JWKS endpoint. The cached set is used during a refresh, and after a failed one for up to
- * `staleMsMax`. A token with an unknown key id, as after a key rotation, waits for a new fetch. Fetches are rate
- * limited and never overlap.
+ * `staleMsMax`. A token that no cached key fits, as after a key rotation, waits for the next fetch, because only a
+ * set that is newer than the token shows that its key does not exist. Fetches are rate limited and never overlap.
  */
 export class RemoteKeys implements KeySource {
   readonly #options: RemoteKeysOptions
@@ -41,6 +49,8 @@ export class RemoteKeys implements KeySource {
   /** The earliest time at which the key set may be fetched again. */
   #notBeforeMs = Number.NEGATIVE_INFINITY
   #fetching: Promise<void> | null = null
+  #next: NextFetch | null = null
+  #cancelPause: () => void = () => {}
   failuresTotal = 0
   readonly #refreshes: BackgroundTask
 
@@ -60,6 +70,8 @@ export class RemoteKeys implements KeySource {
 
   stop(): void {
     this.#refreshes.stop()
+    this.#lastFetchFailed = true
+    this.#takeNext()?.resolve()
   }
 
   /** Delays the next fetch of the JWT key set, as requested by the endpoint's `Retry-After` header. */
@@ -67,7 +79,7 @@ export class RemoteKeys implements KeySource {
     this.#notBeforeMs = Math.max(this.#notBeforeMs, this.#options.clock.monotonic() + delayMs)
   }
 
-  async keysFor(header: JWTHeaderParameters): Promise<readonly Key[]> {
+  async keysFor(header: JWTHeaderParameters, wait?: LoginWait): Promise<readonly Key[]> {
     const { clock, refreshMs, staleMsMax } = this.#options
     const ageMs = clock.monotonic() - this.#fetchedMs
     if (this.#keys === null || ageMs >= staleMsMax) await this.#fetch()
@@ -77,14 +89,40 @@ export class RemoteKeys implements KeySource {
     }
     const known = await this.#keys.keysFor(header)
     if (known.length > 0) return known
-    await this.#fetch()
+    // A fetch in flight is probably for the same key.
+    await this.#fetching
     const fetched = await this.#keys.keysFor(header)
-    // The token may be signed by a new key that could not be fetched, which should fail only this login. So throw an
-    // error type that the auth plugin's circuit breaker ignores. If the breaker opened, all logins would fail.
-    if (fetched.length === 0 && this.#lastFetchFailed) {
+    return fetched.length > 0 ? fetched : await this.newKeysFor(header, wait)
+  }
+
+  async newKeysFor(header: JWTHeaderParameters, wait?: LoginWait): Promise<readonly Key[]> {
+    const next = (this.#next ??= { waiting: 0, ...Promise.withResolvers<void>() })
+    // These errors concern one login, so they have a type that the circuit breaker ignores.
+    if (next.waiting === WAITING_MAX)
+      throw new InvalidPluginResponse('Cannot verify the token: its key is unknown, and too many such tokens wait')
+    if (next.waiting++ === 0) this.#scheduleNext()
+    wait?.begin()
+    await next.promise
+    if (this.#lastFetchFailed)
       throw new InvalidPluginResponse('Cannot verify the token: its key is unknown, and the key set cannot be fetched')
-    }
-    return fetched
+    return await this.#keys!.keysFor(header)
+  }
+
+  /** Starts the fetch that tokens wait for, as soon as that is allowed. No token waits for a long `Retry-After`. */
+  #scheduleNext(): void {
+    if (this.#next === null || this.#fetching !== null) return
+    const { clock } = this.#options
+    const delayMs = this.#notBeforeMs - clock.monotonic()
+    if (delayMs <= 0) void this.#fetch()
+    else if (delayMs > PAUSE_MS && this.#lastFetchFailed) this.#takeNext()!.resolve()
+    else this.#cancelPause = clock.after(Math.ceil(delayMs), () => this.#scheduleNext())
+  }
+
+  #takeNext(): NextFetch | null {
+    const next = this.#next
+    this.#next = null
+    this.#cancelPause()
+    return next
   }
 
   /**
@@ -103,8 +141,11 @@ export class RemoteKeys implements KeySource {
     if (this.#fetching !== null) return this.#fetching
     if (now < this.#notBeforeMs) return Promise.resolve()
     this.#notBeforeMs = now + PAUSE_MS
+    const next = this.#takeNext()
     this.#fetching = this.#fetchNow().finally(() => {
       this.#fetching = null
+      next?.resolve()
+      this.#scheduleNext()
     })
     return this.#fetching
   }

@@ -1,14 +1,16 @@
 import { createPublicKey, type webcrypto } from 'node:crypto'
-import { type CryptoKey, createLocalJWKSet, errors, type JSONWebKeySet, type JWTHeaderParameters } from 'jose'
+import { type CryptoKey, createLocalJWKSet, errors, type JSONWebKeySet, type JWK, type JWTHeaderParameters } from 'jose'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { readBoundedFile } from '../../base/io/bounded-read.ts'
 import { explainedMessage } from '../../base/io/permissions.ts'
 import { decodeText } from '../../base/io/text-file.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Clock } from '../../base/time/clock.ts'
+import type { LoginWait } from '../../plugin/login-wait.ts'
 import { warnAboutFileMounts } from '../file-mount.ts'
 import { FileWatch, fingerprint } from '../file-watch.ts'
 import type { SigningKeys } from './key-revocation.ts'
+import { AUDIENCE_REQUIRED } from './options.ts'
 
 /** Maximum size of a key file, and of the reply of a JWKS endpoint. */
 export const KEY_SET_BYTES_MAX = 1024 * 1024
@@ -20,8 +22,13 @@ export interface KeySource {
   start(): Promise<void>
   stop(): void
   /** Returns the keys that may have signed a token, usually one. Throws UNAVAILABLE if the keys cannot be loaded. */
-  keysFor(header: JWTHeaderParameters): Promise<readonly Key[]>
+  keysFor(header: JWTHeaderParameters, wait?: LoginWait): Promise<readonly Key[]>
+  /** Like {@link keysFor}, from a key set that is loaded after this call. An issuer may give a new key an old id. */
+  newKeysFor?(header: JWTHeaderParameters, wait?: LoginWait): Promise<readonly Key[]>
 }
+
+/** Two names of one algorithm. RFC 9864 replaces the first with the second. */
+export const ED25519_NAMES: readonly string[] = ['EdDSA', 'Ed25519']
 
 const POLL_MS = 5_000
 
@@ -35,20 +42,22 @@ export function secretKey(secret: string): KeySource {
 export class KeySet {
   readonly keys: readonly webcrypto.JsonWebKey[]
   readonly #find: ReturnType<typeof createLocalJWKSet>
-  readonly #named: boolean
+  readonly isNamed: boolean
 
   /** @param named whether the public keys have key ids. If they do not, the `kid` in a JWT's header is ignored. */
   constructor(keys: JSONWebKeySet, named: boolean) {
-    this.#find = createLocalJWKSet(keys)
+    // The first call validates the shape of the set.
+    const listed = createLocalJWKSet(keys).jwks().keys
+    this.#find = createLocalJWKSet({ keys: listed.map(forBothNames) })
     this.keys = keys.keys as webcrypto.JsonWebKey[]
-    this.#named = named
+    this.isNamed = named
   }
 
   /** Returns the public keys that match a token's header, if any. */
   async keysFor(header: JWTHeaderParameters): Promise<readonly Key[]> {
     const { kid: _, ...unnamed } = header
     try {
-      return [await this.#find(this.#named ? header : unnamed)]
+      return [await this.#find(this.isNamed ? header : unnamed)]
     } catch (error) {
       if (error instanceof errors.JWKSNoMatchingKey) return []
       if (!(error instanceof errors.JWKSMultipleMatchingKeys)) throw error
@@ -57,6 +66,12 @@ export class KeySet {
       return keys
     }
   }
+}
+
+/** Lets an Ed25519 key match a token with either name of its algorithm. */
+function forBothNames(key: JWK): JWK {
+  const { alg = '', ...unrestricted } = key
+  return ED25519_NAMES.includes(alg) && key.crv === 'Ed25519' ? unrestricted : key
 }
 
 /** Parses a key set (JSON), or one or more public keys and certificates (PEM). */
@@ -82,17 +97,27 @@ function parseJson(text: string): unknown {
   }
 }
 
+interface FileKeysOptions {
+  clock: Clock
+  logger: Logger
+  signers: SigningKeys
+  /** False if tokens are accepted for any audience. The file must then not be a key set. */
+  checksAudience: boolean
+}
+
 /** Keys from a file that is reloaded when it changes. If a reload fails, the previous keys stay in use. */
 export class FileKeys implements KeySource {
   readonly #path: string
   readonly #clock: Clock
   readonly #logger: Logger
   readonly #signers: SigningKeys
+  readonly #checksAudience: boolean
   #keys: KeySet | null = null
   #watch: FileWatch | null = null
   #lastRead = ''
 
-  constructor(path: string, { clock, logger, signers }: { clock: Clock; logger: Logger; signers: SigningKeys }) {
+  constructor(path: string, { clock, logger, signers, checksAudience }: FileKeysOptions) {
+    this.#checksAudience = checksAudience
     this.#path = path
     this.#signers = signers
     this.#clock = clock
@@ -121,7 +146,9 @@ export class FileKeys implements KeySource {
   async #read(): Promise<void> {
     this.#lastRead = await fingerprint(this.#path)
     try {
-      this.#keys = parseKeys(decodeText(await readBoundedFile(this.#path, KEY_SET_BYTES_MAX)))
+      const keys = parseKeys(decodeText(await readBoundedFile(this.#path, KEY_SET_BYTES_MAX)))
+      if (keys.isNamed && !this.#checksAudience) throw new Error(AUDIENCE_REQUIRED)
+      this.#keys = keys
     } catch (cause) {
       const why = explainedMessage(cause)
       throw new BrokerError('CONFIG_INVALID', `Cannot read keys from "${this.#path}": ${why}`, { cause })

@@ -2,7 +2,7 @@ import type { OptionTable, OptionValues } from '../../base/options/option.ts'
 
 /** The supported JWT signature algorithms: the asymmetric ones, followed by those that use a shared secret. */
 const ALGORITHMS = [
-  ...['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256', 'ES384', 'ES512', 'EdDSA'],
+  ...['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256', 'ES384', 'ES512', 'EdDSA', 'Ed25519'],
   ...['HS256', 'HS384', 'HS512'],
 ] as const
 
@@ -33,7 +33,7 @@ export const JWT_OPTIONS = {
     equalOn: ['mqtt'],
     default: ['RS256', 'ES256', 'EdDSA'],
     choices: ALGORITHMS,
-    sentence: 'Accepted signature algorithms.',
+    sentence: 'Accepted signature algorithms. EdDSA and Ed25519 are two names for one.',
   },
   issuer: {
     type: 'list',
@@ -45,7 +45,8 @@ export const JWT_OPTIONS = {
     type: 'list',
     equalOn: ['mqtt'],
     default: [],
-    sentence: 'Accepted audiences (aud claim). An empty list also accepts tokens issued for other services.',
+    sentence:
+      'Accepted audiences: the aud claim, or client_id in a token without one. A key set needs it. With other keys, an empty list accepts any.',
   },
   clockToleranceSeconds: {
     type: 'integer',
@@ -98,13 +99,20 @@ export const JWT_OPTIONS = {
     type: 'string',
     equalOn: ['mqtt'],
     default: null,
-    absent: 'a valid token allows everything within its tenant',
-    sentence: 'Claim that contains the permissions, by topic pattern. A token without this claim is allowed nothing.',
+    absent: 'roles decide what a token allows',
+    sentence: 'Claim that contains the permissions, by topic pattern. In a token that has it, it replaces the roles.',
+  },
+  rolesClaim: {
+    type: 'string',
+    equalOn: ['mqtt'],
+    default: null,
+    absent: 'a token without permissions has the role `default`',
+    sentence: "Claim that names stored roles of the token's tenant, such as groups or realm_access.roles.",
   },
   limitsClaim: {
     type: 'string',
     default: null,
-    absent: "clients have their tenant's limits",
+    absent: 'clients have the limits of their roles or tenant',
     sentence: "Claim that contains the user's limits for queues, connections and publish rate.",
   },
   refreshSeconds: {
@@ -114,7 +122,7 @@ export const JWT_OPTIONS = {
     max: 86_400,
     unit: 'seconds',
     sentence:
-      'Interval at which the JWT key set is refreshed in the background. A token with an unknown key id triggers an immediate fetch.',
+      'Interval at which the JWT key set is refreshed in the background. A token that no known key has signed also causes a fetch.',
   },
   staleSecondsMax: {
     type: 'integer',
@@ -129,6 +137,9 @@ export const JWT_OPTIONS = {
 
 export type JwtOptions = OptionValues<typeof JWT_OPTIONS>
 
+export const AUDIENCE_REQUIRED =
+  "a key set needs plugins.authJwt.audience, because its issuer also signs tokens for other services; set it to the aud claim of the broker's tokens, or to their client_id if they have none"
+
 /** Minimum length of a shared JWT secret. RFC 7518 3.2 requires a key at least as long as the hash. */
 const SECRET_BYTES_MIN = 32
 
@@ -136,11 +147,12 @@ const SECRET_BYTES_MIN = 32
  * Validates the combination of options and returns one line per error. There must be exactly one key source, and the
  * algorithms must match it, so that a public key can never be used as a shared secret.
  */
-export function checkJwtOptions({ jwks, keyFile, secret, algorithms }: JwtOptions): string[] {
+export function checkJwtOptions({ jwks, keyFile, secret, algorithms, audience }: JwtOptions): string[] {
   if ([jwks, keyFile, secret].filter((source) => source !== null).length !== 1) {
     return ["plugins.authJwt: with plugins.auth: 'jwt', set exactly one of jwks, keyFile and secret"]
   }
   const problems: string[] = []
+  if (jwks !== null && audience.length === 0) problems.push(`plugins.authJwt.jwks: ${AUDIENCE_REQUIRED}`)
   if (algorithms.length === 0) problems.push('plugins.authJwt.algorithms: is empty; list the accepted algorithms')
   if (secret !== null && Buffer.byteLength(secret) < SECRET_BYTES_MIN) {
     problems.push(`plugins.authJwt.secret: must be at least ${SECRET_BYTES_MIN} bytes`)

@@ -1,5 +1,5 @@
 import { isMapping } from './mapping.ts'
-import type { ChoiceOption, IntegerOption, ListOption, ScalarOption } from './option.ts'
+import type { ChoiceOption, IntegerOption, ListOption, ScalarOption, StringOption } from './option.ts'
 import { findAmbiguity, parseLargerReading, parseQuantity, quantityExamples, withoutPoint } from './quantity.ts'
 
 /**
@@ -48,13 +48,21 @@ function readScalar(spec: ScalarOption, raw: unknown): OptionScalar | undefined 
     case 'mapping':
       return readMapping(raw)
     case 'string': {
-      const text = findChoice(spec.keywords ?? [], raw) ?? readText(raw)
+      const text = readKeywords(spec, raw) ?? readText(raw)
       if (text === undefined || spec.pattern === undefined) return text
       return new RegExp(spec.pattern, 'u').test(text) ? text : undefined
     }
     case 'secret':
       return readText(raw)
   }
+}
+
+function readKeywords({ keywords = [], combinable }: StringOption, raw: unknown): string | undefined {
+  const words = combinable
+    ? [raw].flat().flatMap((item) => (typeof item === 'string' ? item.split(',') : [item]))
+    : [raw]
+  const found = words.map((word) => findChoice(keywords, word))
+  return found.length > 0 && !found.includes(undefined) ? found.join() : undefined
 }
 
 function isText(raw: unknown): raw is string | number {
@@ -193,6 +201,7 @@ export function describeAllowed(spec: ScalarOption): string {
     case 'mapping':
       return 'a mapping of distinct names to texts, as in "name: value"'
     case 'string':
+      if (spec.combinable) return `a text on one line, or a list of ${spec.keywords!.join(', ')}`
       return spec.allowed ?? 'a text on one line, not empty'
     case 'secret':
       return 'a text on one line, not empty'

@@ -84,6 +84,8 @@ export interface StringOption extends Scalar {
   readonly placeholders?: true
   /** Special values of this string option that have a built-in meaning. They are recognized in any letter case. */
   readonly keywords?: readonly string[]
+  /** True if a list of keywords is allowed too. The value then has them joined by commas. */
+  readonly combinable?: true
 }
 
 /** A string option whose value is secret and is never printed. */
@@ -203,6 +205,11 @@ export type OptionValue<Spec extends OptionSpec> = Spec extends GroupOption
 
 /** The type of the parsed configuration for an option table. */
 export type OptionValues<Table extends OptionTable> = { -readonly [Name in keyof Table]: OptionValue<Table[Name]> }
+
+/** Whether a value of a string option consists of its keywords. */
+export function isKeyword({ keywords = [], combinable }: StringOption, value: string): boolean {
+  return (combinable ? value.split(',') : [value]).every((word) => keywords.includes(word))
+}
 
 /** Whether the option is a secret, whose value is never printed. */
 export function isSecret(spec: OptionSpec): boolean {

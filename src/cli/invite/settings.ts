@@ -3,7 +3,7 @@ import { basename, resolve } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { isLoopback } from '../../base/net/loopback.ts'
 import { isMapping } from '../../base/options/mapping.ts'
-import { entryOptions, isSecret, type OptionSpec, type OptionTable } from '../../base/options/option.ts'
+import { entryOptions, isKeyword, isSecret, type OptionSpec, type OptionTable } from '../../base/options/option.ts'
 import { isWildcard } from '../../cluster/underlay/shell/addresses.ts'
 import { type LoadedConfig, maskConfig } from '../../config/index.ts'
 import { SCHEMA } from '../../config/schema.ts'
@@ -80,7 +80,7 @@ export function deriveSettings(
   }
 
   function copyPath({ key, name, spec, section }: Setting, path: string): string {
-    if (spec.type === 'string' && spec.keywords?.includes(path)) return path
+    if (spec.type === 'string' && isKeyword(spec, path)) return path
     if (MODULE.test(key)) {
       const module = path.startsWith('.') ? resolve(path) : path
       if (portOffset === null) warnings.add(`${key}: modules are not copied; install ${module} on the new machine`)

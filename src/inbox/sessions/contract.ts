@@ -196,6 +196,8 @@ export interface InboxHead extends InboxKey {
   protocol: 3 | 4 | 5
   /** Set if the user owns the client id (feature gate `session-owners`). */
   ownsClientId?: true
+  /** See `InboxLimits.origin`. A list omits it, as do nodes of earlier releases. */
+  limitsSource?: string
   expirySeconds: number
   /** When the session went offline, as Unix time in ms. Null while a client is connected. */
   detachedAtMs: number | null

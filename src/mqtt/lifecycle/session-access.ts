@@ -1,5 +1,6 @@
 /** Decides what a user may do with a client id and its stored session. See "Who owns a session" in docs/authentication.md. */
 
+import type { LoginIdentity } from '../../auth/index.ts'
 import type { InboxHead, InboxKey } from '../../inbox/index.ts'
 import { isShared } from '../../model/topic.ts'
 import type { Identity, TenantSettings } from '../../plugin/index.ts'
@@ -84,7 +85,7 @@ export class SessionAccess {
   /** Rejects if the store or the authorizer is unavailable. The session must then be neither resumed nor deleted. */
   async withSession(head: InboxHead | null): Promise<Access | Refusal> {
     const { key, identity, cleanStart, sessionOwner } = this.#login
-    this.isForeign = head !== null && head.user !== identity.user
+    this.isForeign = head !== null && !this.#isSameUser(head)
     if (head === null) return 'own'
     if (this.isReservedBy(head)) return RESERVED
     if (cleanStart || !this.isForeign) return 'own'
@@ -104,13 +105,19 @@ export class SessionAccess {
   /** Whether the session's user owns the client id, and the connecting one does not. */
   isReservedBy(head: InboxHead): boolean {
     const { user, unverified } = this.#login.identity
-    const isSameUser = user === head.user && user !== '' && unverified !== true
+    const isSameUser = this.#isSameUser(head) && user !== '' && unverified !== true
     return !isSameUser && this.#isOwned(head) && !this.#isOwner()
   }
 
+  #isSameUser({ user, limitsSource = '' }: InboxHead): boolean {
+    const { identity } = this.#login
+    return user === identity.user && this.#services.auth.isOtherProvider?.(identity, limitsSource) !== true
+  }
+
+  /** Only `builtin` stores bindings, so they do not apply to another provider's user of the same name. */
   #isOwner(): boolean {
-    const { ownsClientId, unverified, user } = this.#login.identity
-    return ownsClientId === true || (unverified !== true && this.#isBound(user))
+    const { ownsClientId, provider, user }: LoginIdentity = this.#login.identity
+    return ownsClientId === true || (provider === 'builtin' && this.#isBound(user))
   }
 
   #isOwned(head: InboxHead): boolean {

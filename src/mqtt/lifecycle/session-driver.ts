@@ -643,7 +643,12 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     if (auth.authenticateExtended === undefined) return this.#authenticated(NO_ENHANCED_AUTH)
     const exchange = (this.#exchange ??= {})
     const request = { ...connect, method, data, reauthentication, exchange }
-    pauseUntil(this.#connection, this, auth.authenticateExtended(request), (result) => this.#authenticated(result))
+    const wait = new LoginWait()
+    pauseUntil(this.#connection, this, auth.authenticateExtended(request, wait), (result) => {
+      loginEnded?.()
+      this.#authenticated(result)
+    })
+    const loginEnded = reauthentication ? null : this.#arrival?.duringLogin(wait)
   }
 
   #authenticated(response: ExtendedAuthResult): void {

@@ -92,7 +92,7 @@ export type BrokerConfig = TableInput<Omit<typeof SCHEMA, 'plugins'>> & {
 export type PluginSource<Plugin> = Plugin | ((context: PluginContext) => Plugin | Promise<Plugin>) | string
 
 interface PluginSources {
-  auth?: PluginSource<AuthPlugin>
+  auth?: PluginSource<AuthPlugin> | readonly string[]
   settings?: PluginSource<SettingsPlugin>
   throttle?: PluginSource<ThrottlePlugin>
   balancer?: PluginSource<BalancerPlugin>
@@ -125,6 +125,6 @@ type OptionInput<Spec extends OptionSpec> = Spec extends GroupOption
     ? Record<string, TableInput<Spec['entries']> & VariantInput<Spec['variants']>>
     : Spec extends RecordsOption
       ? readonly TableInput<Spec['entries']>[]
-      : Spec extends { type: 'list' }
-        ? readonly string[] | string
+      : Spec extends { type: 'list' } | { combinable: true }
+        ? readonly string[] | string | (Spec extends { default: null } ? null : never)
         : OptionValue<Spec> | (Spec extends IntegerOption & { unit: string } ? string : never)

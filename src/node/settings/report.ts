@@ -1,5 +1,6 @@
 /** Selects the settings that a node reports to its peers: those that the option schema marks with `equalOn`. */
-import type { OptionSpec, OptionTable } from '../../base/options/option.ts'
+import { providerNames } from '../../auth/provider-names.ts'
+import { isKeyword, type OptionSpec, type OptionTable } from '../../base/options/option.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
 import type { LoadedConfig } from '../../config/loaded-config.ts'
 import { type Config, SCHEMA } from '../../config/schema.ts'
@@ -70,7 +71,9 @@ function inEffect(config: Config): Values {
   const listeners = Object.entries(mqtt.listeners).flatMap(([name, listener]) => {
     const auth = listener.auth ?? plugins.auth
     const files = listener.authFile.path === null ? plugins.authFile : listener.authFile
-    return listener.enabled ? [[name, { ...listener, auth, authFile: auth === 'file' ? files : undefined }]] : []
+    return listener.enabled
+      ? [[name, { ...listener, auth, authFile: providerNames(auth).includes('file') ? files : undefined }]]
+      : []
   })
   const used: Record<string, unknown> = { ...plugins }
   for (const [section, provider] of Object.entries(PROVIDER_SECTIONS))
@@ -92,7 +95,7 @@ function reportedValue(spec: OptionSpec, value: unknown, isFromSecretFile: boole
       return spec.secret || spec.path || isFromSecretFile ? null : (value as string[]).toSorted()
     case 'string':
       if (value === null) return 'not set'
-      return spec.keywords === undefined ? 'set' : (spec.keywords.find((word) => word === value) ?? 'a module')
+      return spec.keywords === undefined ? 'set' : isKeyword(spec, value as string) ? (value as string) : 'a module'
     default:
       return null
   }

@@ -155,9 +155,9 @@ export class Explain {
     context.unchecked += sessions.length
     const online = new Map<string, string[]>()
     const receivers = sessions.flatMap(({ clientId: client, subscriptions }, index) => {
-      const { queuedMessages = null, queuedBytes = null, node = null, user } = heads[index] ?? {}
+      const { queuedMessages = null, queuedBytes = null, node = null, user, limitsSource } = heads[index] ?? {}
       if (node !== null) online.set(node, [...(online.get(node) ?? []), client])
-      else if (user !== undefined) this.#checkOffline(context, client, user)
+      else if (user !== undefined) this.#checkOffline(context, client, user, limitsSource)
       const queue = { ...this.#locateQueue(context, client as InboxId), queuedMessages, queuedBytes }
       return subscriptions.map(({ filter, qos }): Receiver => {
         return { kind: 'session', filter, qos, client, node: node === null ? null : names.of(node), ...queue }
@@ -185,8 +185,11 @@ export class Explain {
     return subscribers && { subscribers, withheld, checked }
   }
 
-  #checkOffline(context: Context, client: string, user: string): void {
-    const permissions = this.#options.auth.offlinePermissions({ tenant: context.tenant, user, clientId: client })
+  #checkOffline(context: Context, client: string, user: string, source?: string): void {
+    const permissions = this.#options.auth.offlinePermissions(
+      { tenant: context.tenant, user, clientId: client },
+      source,
+    )
     if (permissions === undefined) return
     context.unchecked--
     const rule = withholdingRule(permissions, context.topic)

@@ -12,6 +12,7 @@ import {
 } from '../../../src/auth/builtin/records.ts'
 import { GuardedAuth } from '../../../src/auth/guard.ts'
 import { ListenerAuth } from '../../../src/auth/listener-auth.ts'
+import { ListenerProviders } from '../../../src/auth/listener-providers.ts'
 import { hashPasswordForMosquitto } from '../../../src/auth/password.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
 import { DEFAULT_TENANT } from '../../../src/model/ids.ts'
@@ -220,7 +221,7 @@ test("a changed user or role rechecks the subscriptions of only its tenant's cli
     connections.push({ tenant, permissions, enforceAcl: () => void checked.push(tenant), enforceExclusions: () => {} })
   }
   const fallback = new GuardedAuth(plugin, { trusted: true, clock: systemClock } as never)
-  const auth = new ListenerAuth({ fallback, own: new Map(), passwords: null, tenantFromUser: true })
+  const auth = new ListenerAuth({ providers: new ListenerProviders([fallback]), passwords: null, tenantFromUser: true })
   const scheduler = { forEach: async (_: string, all: unknown[], visit: () => void) => all.forEach(visit) }
   const revocation = new AclRevocation(connections, { auth, scheduler, exclusions: { generation: 0 } } as never)
   await setRole('default', [deny('#')], 'b')

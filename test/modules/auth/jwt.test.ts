@@ -5,11 +5,16 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { type JWTPayload, SignJWT } from 'jose'
 import { describe, expect, onTestFinished, test } from 'vitest'
+import { encodeRole, encodeUser, type Role } from '../../../src/auth/builtin/records.ts'
+import { currentLimits } from '../../../src/auth/index.ts'
 import { JwtAuth } from '../../../src/auth/jwt/index.ts'
 import { RemoteKeys } from '../../../src/auth/jwt/jwks.ts'
 import { SigningKeys } from '../../../src/auth/jwt/key-revocation.ts'
 import { type Key, KeySet, parseKeys } from '../../../src/auth/jwt/keys.ts'
 import { checkJwtOptions, JWT_OPTIONS, type JwtOptions } from '../../../src/auth/jwt/options.ts'
+import { verifyToken } from '../../../src/auth/jwt/verify.ts'
+import { LoginWait } from '../../../src/plugin/login-wait.ts'
+import { MemoryRecords } from '../../support/memory-records.ts'
 import { until } from '../../support/wait.ts'
 import { authRequest, ManualClock, recordingLogger, temporaryFolder } from '../plugin/helpers.ts'
 
@@ -29,7 +34,10 @@ function auth(given: Partial<JwtOptions> = {}) {
   const clock = new ManualClock()
   clock.nowMs = NOW_S * 1000
   const options = optionsOf({ secret: SECRET, algorithms: ['HS256'], ...given })
-  return { clock, plugin: new JwtAuth(options, { clock, logger: recordingLogger(), folder: temporaryFolder() }) }
+  const plugin = new JwtAuth(options, { clock, logger: recordingLogger(), folder: temporaryFolder() })
+  const records = new MemoryRecords()
+  plugin.attach(records)
+  return { clock, plugin, records }
 }
 
 const sign = (claims: Record<string, unknown>, key: KeyObject | string = SECRET, header = {}) =>
@@ -62,6 +70,16 @@ describe('a token', () => {
     ['it never expires', {}, () => sign({ exp: undefined }), 0x86],
     ['another issuer', { issuer: ['https://a'] }, () => sign({ iss: 'https://b' }), 0x86],
     ['another audience', { audience: ['mqtt'] }, () => sign({ aud: 'mail' }), 0x86],
+    ['no audience', { audience: ['mqtt'] }, () => sign({}), 0x86],
+    ['another client_id', { audience: ['mqtt'] }, () => sign({ client_id: 'mail' }), 0x86],
+    [
+      'our client_id, for another audience',
+      { audience: ['mqtt'] },
+      () => sign({ aud: 'mail', client_id: 'mqtt' }),
+      0x86,
+    ],
+    ['too many roles', { rolesClaim: 'groups' }, () => sign({ groups: Array(257).fill('g') }), 0x87],
+    ['too long roles', { rolesClaim: 'groups' }, () => sign({ groups: Array(100).fill('g'.repeat(100)) }), 0x87],
     ['an algorithm that is not allowed', { algorithms: ['HS512'] }, () => sign({}), 0x86],
     ['no signature', {}, async () => `${btoa('{"alg":"none"}')}.${btoa('{"sub":"a","exp":2000}')}.`, 0x86],
     ['no tenant', { tenantClaim: 'tenant' }, () => sign({}), 0x87],
@@ -73,6 +91,13 @@ describe('a token', () => {
   test.each(refusals)('is refused: %s', async (_, options, token, reasonCode) => {
     expect(await show(auth(options).plugin, await token())).toMatchObject({ result: 'refused', reasonCode })
   })
+
+  test.each([{ aud: 'mqtt' }, { aud: ['account', 'mqtt'] }, { client_id: 'mqtt' }])(
+    'with %j is for the broker',
+    async (claims) => {
+      expect(await show(auth({ audience: ['mqtt'] }).plugin, await sign(claims))).toMatchObject({ result: 'accepted' })
+    },
+  )
 
   test('carries permissions in the ACL vocabulary, and allows nothing if the claim is missing', async () => {
     const { plugin } = auth({ permissionsClaim: 'acl' })
@@ -113,7 +138,109 @@ describe('a token', () => {
   })
 })
 
+describe('stored roles', () => {
+  function scene(options: Partial<JwtOptions> = {}) {
+    const { plugin, records } = auth({ rolesClaim: 'realm_access.roles', ...options })
+    const setRole = (name: string, effect: 'allow' | 'deny', topic: string, more: Partial<Role> = {}) =>
+      records.write([
+        encodeRole({ tenant: 'default', name, rules: [{ effect, action: 'both', topics: [topic] }], ...more }),
+      ])
+    const connect = async (roles?: unknown, claims = {}) => {
+      const result = await show(plugin, await sign({ realm_access: { roles }, ...claims }))
+      if (result.result !== 'accepted') throw new Error(result.reason)
+      const { identity } = result
+      const allowed = () => ['a', 'b', 'own/alice'].filter((topic) => identity.permissions.publish(topic, 0, false))
+      return { identity, allowed }
+    }
+    return { plugin, records, setRole, connect }
+  }
+
+  test('are selected by a claim, and apply in the order of their names', async () => {
+    const { setRole, connect } = scene()
+    await setRole('0-no-b', 'deny', 'b')
+    await setRole('staff', 'allow', '#')
+    await setRole('person', 'allow', 'own/%u')
+    expect((await connect(['offline_access', 'staff', '0-no-b'])).allowed()).toEqual(['a', 'own/alice'])
+    expect((await connect('person')).allowed()).toEqual(['own/alice'])
+  })
+
+  test('follow changes, and a deleted or unknown role grants nothing', async () => {
+    const { plugin, records, setRole, connect } = scene()
+    await setRole('default', 'allow', '#')
+    const { allowed } = await connect(['viewer'])
+    expect(allowed()).toEqual([])
+    const { generation } = plugin
+    await setRole('viewer', 'allow', 'a')
+    expect([allowed(), plugin.generation > generation]).toEqual([['a'], true])
+    await records.write([{ table: 'roles', tenant: 'default', name: 'viewer', value: null }])
+    expect([allowed(), (await connect(['no\0name'])).allowed()]).toEqual([[], []])
+  })
+
+  test("are those of the token's tenant, whatever a stored user of the same name has", async () => {
+    const { records, setRole, connect } = scene({ tenantClaim: 'tenant' })
+    await setRole('viewer', 'allow', 'a')
+    await setRole('viewer', 'allow', 'b', { tenant: 'acme' })
+    await setRole('admin', 'allow', '#', { tenant: 'acme' })
+    const user = { passwordHash: null, disabled: false, clientId: null, createdMs: 1 }
+    await records.write([encodeUser({ tenant: 'acme', name: 'alice', roles: ['admin'], ...user })])
+    expect((await connect(['viewer'], { tenant: 'acme' })).allowed()).toEqual(['b'])
+  })
+
+  test('are replaced by the permissions of a token, and a token with neither has the role default', async () => {
+    const { setRole, connect } = scene({ permissionsClaim: 'acl' })
+    const bare = await connect()
+    expect(bare.allowed()).toEqual([])
+    await setRole('default', 'allow', 'a')
+    expect([bare.allowed(), (await connect([])).allowed()]).toEqual([['a'], ['a']])
+    expect((await connect(['default'], { acl: { publish: 'b' } })).allowed()).toEqual(['b'])
+  })
+
+  test.each([
+    [null, ['a', 'b', 'own/alice']],
+    ['acl', []],
+  ])('give a bare token after an upgrade what it had, with permissionsClaim %s', async (permissionsClaim, allowed) => {
+    const { setRole, connect } = scene({ permissionsClaim })
+    await setRole('default', 'allow', '#', { initial: true })
+    expect((await connect()).allowed()).toEqual(allowed)
+  })
+
+  test('supply the limits that the token does not set', async () => {
+    const { setRole, connect } = scene({ limitsClaim: 'limits' })
+    const { identity } = await connect(['viewer'], { limits: { queueMessagesMax: 5 } })
+    await setRole('viewer', 'allow', 'a', { limits: { queueMessagesMax: 9, connectionsMax: 2 } })
+    expect(currentLimits(identity)).toMatchObject({ queueMessagesMax: 5, connectionsMax: 2 })
+  })
+
+  test('that are not loaded refuse a token temporarily, and keep connected clients', async () => {
+    const { plugin, records, setRole, connect } = scene({ permissionsClaim: 'acl' })
+    await setRole('viewer', 'allow', 'a')
+    const { allowed } = await connect(['viewer'])
+    records.setLoaded(false)
+    expect(await show(plugin, await sign({}))).toMatchObject({ reasonCode: 0x88 })
+    expect([allowed(), (await connect([], { acl: { publish: 'b' } })).allowed()]).toEqual([['a'], ['b']])
+  })
+})
+
 describe('keys', () => {
+  test.each([
+    ['Ed25519', 'EdDSA'],
+    ['EdDSA', 'Ed25519'],
+  ])('verify a token with the algorithm %s, if they and the options name %s', async (alg, other) => {
+    const { publicKey, privateKey } = generateKeyPairSync('ed25519')
+    const keyFile = join(temporaryFolder(), 'keys.json')
+    writeFileSync(keyFile, JSON.stringify({ keys: [{ ...publicKey.export({ format: 'jwk' }), alg: other }] }))
+    const { plugin } = auth({ secret: null, keyFile, algorithms: [other], audience: ['mqtt'] })
+    await plugin.start()
+    expect(await show(plugin, await sign({ aud: 'mqtt' }, privateKey, { alg }))).toMatchObject({ result: 'accepted' })
+    await plugin.stop()
+  })
+
+  test('in a JSON key set need an audience', async () => {
+    const keyFile = join(temporaryFolder(), 'keys.json')
+    writeFileSync(keyFile, JSON.stringify({ keys: [jwk('old', old.publicKey)] }))
+    await expect(auth({ secret: null, keyFile }).plugin.start()).rejects.toThrow('needs plugins.authJwt.audience')
+  })
+
   test('are loaded from a PEM file with several keys, which is reloaded when it changes', async () => {
     const file = join(temporaryFolder(), 'keys.pem')
     writeFileSync(file, pem(old.publicKey))
@@ -150,7 +277,15 @@ describe('keys', () => {
     const signers = new SigningKeys(clock, logger)
     const keys = new RemoteKeys({ clock, logger, signers, fetch, refreshMs: 300_000, staleMsMax: 3_600_000 })
     const find = async (kid: string) => (await keys.keysFor({ alg: 'ES256', kid })).length
-    return { clock, served, keys, find, signers }
+    const rules = optionsOf({})
+    /** Resolves with `valid` or the reason, and with whether the token has waited for a fetch. */
+    const verify = async (key: KeyObject, kid: string) => {
+      const wait = new LoginWait()
+      wait.onBegin(() => clock.advance(5_000))
+      const result = await verifyToken(await sign({}, key, { kid }), keys, rules, NOW_S * 1000, wait)
+      return [typeof result === 'string' ? result : 'valid', wait.hasBegun]
+    }
+    return { clock, served, keys, find, signers, verify }
   }
 
   test('from a JWKS endpoint are fetched once, then refreshed in the background', async () => {
@@ -178,8 +313,38 @@ describe('keys', () => {
     served.keys.push(jwk('new', rotated.publicKey))
     clock.advance(10_000)
     expect(await find('new')).toBe(1)
-    for (let i = 0; i < 100; i++) expect(await find(`invented-${i}`)).toBe(0)
+    const invented = Array.from({ length: 1025 }, (_, i) => find(`invented-${i}`))
+    await expect(Promise.race(invented)).rejects.toThrow('too many such tokens wait')
+    clock.advance(4_999)
     expect(served.fetches).toBe(2)
+    clock.advance(1)
+    expect(await Promise.all(invented.slice(0, 1024))).toEqual(Array(1024).fill(0))
+    expect([served.fetches, clock.pending]).toEqual([3, 0])
+  })
+
+  test.each(['new', 'old'])(
+    'that appear right after a fetch, with the id "%s", verify their first token',
+    async (kid) => {
+      const { served, verify } = remote()
+      expect(await verify(old.privateKey, 'old')).toEqual(['valid', false])
+      served.keys = [jwk(kid, rotated.publicKey)]
+      expect(await verify(rotated.privateKey, kid)).toEqual(['valid', true])
+      expect([await verify(rotated.privateKey, kid), served.fetches]).toEqual([['valid', false], 2])
+      expect(await verify(old.privateKey, kid)).toEqual(['the token is not signed by a known key', true])
+      served.down = true
+      await expect(verify(old.privateKey, kid)).rejects.toThrow('cannot be fetched')
+    },
+  )
+
+  test('leave no token waiting for a long Retry-After, or after a stop', async () => {
+    const { clock, served, keys, find } = remote()
+    await find('old')
+    const stopped = keys.newKeysFor({ alg: 'ES256', kid: 'new' })
+    keys.stop()
+    await expect(stopped).rejects.toThrow('cannot be fetched')
+    keys.postpone(60_000)
+    await expect(find('new')).rejects.toThrow('cannot be fetched')
+    expect([served.fetches, clock.pending]).toEqual([1, 0])
   })
 
   test('stay in use for a limited time if the refresh fails', async () => {
@@ -219,18 +384,18 @@ describe('keys', () => {
     expect(clock.pending).toBe(0)
   })
 
-  test('that are removed from their file revoke the permissions of their tokens', async () => {
+  test.each([{}, { acl: 'all' }])('that are removed from their file revoke a token with %j', async (claims) => {
     const file = join(temporaryFolder(), 'keys.pem')
     writeFileSync(file, pem(old.publicKey) + pem(rotated.publicKey))
-    const { plugin, clock } = auth({ secret: null, keyFile: file, algorithms: ['ES256'] })
+    const { plugin, clock } = auth({ secret: null, keyFile: file, algorithms: ['ES256'], permissionsClaim: 'acl' })
     await plugin.start()
     const permissionsOf = async (key: KeyObject) => {
-      const result = await show(plugin, await sign({ exp: NOW_S + 3_600 }, key))
+      const result = await show(plugin, await sign({ exp: NOW_S + 3_600, ...claims }, key))
       if (result.result !== 'accepted') throw new Error(result.reason)
       return result.identity.permissions
     }
     const [leaked, other] = [await permissionsOf(old.privateKey), await permissionsOf(rotated.privateKey)]
-    expect([leaked.all, leaked.revoked, plugin.generation]).toEqual([true, false, 0])
+    expect([leaked.all, leaked.revoked, plugin.generation]).toEqual(['acl' in claims, false, 0])
     writeFileSync(file, pem(rotated.publicKey))
     const later = () => {
       clock.advance(5_050)
@@ -259,14 +424,15 @@ test('a key set is not fetched again before Retry-After, and its URL stays out o
   onTestFinished(() => server.close().closeAllConnections())
   const jwks = `http://me:hunter2@127.0.0.1:${(server.address() as AddressInfo).port}/keys?token=hunter2`
   const [clock, logger] = [new ManualClock(), recordingLogger()]
-  const plugin = new JwtAuth(optionsOf({ jwks, algorithms: ['ES256'] }), { clock, logger, folder: '.' })
+  const plugin = new JwtAuth(optionsOf({ jwks, audience: ['mqtt'] }), { clock, logger, folder: '.' })
+  plugin.attach(new MemoryRecords())
   await plugin.start()
-  const token = await sign({ exp: NOW_S + 3_600 }, old.privateKey, { kid: 'old' })
+  const token = await sign({ exp: NOW_S + 3_600, aud: 'mqtt' }, old.privateKey, { kid: 'old' })
   clock.advance(59_000)
   await expect(show(plugin, token)).rejects.toThrow('cannot be fetched')
   clock.advance(1_000)
   expect([await show(plugin, token), fetches]).toMatchObject([{ result: 'accepted' }, 2])
-  expect(logger.lines).toHaveLength(2)
+  expect(logger.lines).toHaveLength(1)
   expect(JSON.stringify(logger.lines)).not.toContain('hunter2')
   await plugin.stop()
 })
@@ -278,5 +444,6 @@ test('conflicting options are reported', () => {
   expect(check({ secret: 'short', algorithms: ['HS256'] })).toContain('32 bytes')
   expect(check({ secret: SECRET })).toContain('RS256 needs public keys')
   expect(check({ jwks: 'https://a', algorithms: ['RS256', 'HS256'] })).toContain('HS256 needs a secret')
-  expect(check({ jwks: 'https://a' })).toBe('')
+  expect(check({ jwks: 'https://a' })).toContain('a key set needs plugins.authJwt.audience')
+  expect(check({ jwks: 'https://a', audience: ['mqtt'] })).toBe('')
 })

@@ -5,6 +5,7 @@ import { FileRuleSet } from '../../../src/auth/file-rules.ts'
 import { readConnectResponse } from '../../../src/auth/http/response.ts'
 import { currentLimits, GuardedAuth, type GuardedAuthOptions } from '../../../src/auth/index.ts'
 import { readIdentity } from '../../../src/auth/jwt/claims.ts'
+import { TokenRoles } from '../../../src/auth/jwt/token-roles.ts'
 import { ALL_PERMISSIONS } from '../../../src/auth/none.ts'
 import { readLimits } from '../../../src/auth/postgres/user-row.ts'
 import { parseUsersFile } from '../../../src/auth/users-file.ts'
@@ -26,13 +27,18 @@ const PROVIDERS: Record<string, (limits: object) => unknown> = {
     return new FilePermissions({ rules }, { tenant: 'default', user: 'u', clientId: 'c', by: 'certificate' }).limits
   },
   jwt: (limits) => {
-    const unused = { tenantClaim: null, clientIdClaim: null, permissionsClaim: null, attributeClaims: [] }
+    const unused = { tenantClaim: null, clientIdClaim: null, permissionsClaim: 'acl', attributeClaims: [] }
     return limitsIn(
-      readIdentity({ sub: 'u', mqtt: { limits } }, 'c', {
-        ...unused,
-        userClaim: 'sub',
-        limitsClaim: 'mqtt.limits',
-      } as never),
+      readIdentity(
+        { sub: 'u', acl: 'all', mqtt: { limits } },
+        'c',
+        {
+          ...unused,
+          userClaim: 'sub',
+          limitsClaim: 'mqtt.limits',
+        } as never,
+        new TokenRoles(),
+      ),
     )
   },
   webhook: (limits) => {

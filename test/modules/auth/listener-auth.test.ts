@@ -203,6 +203,11 @@ describe('the configuration check', () => {
     [{ auth: 'file' }, {}, 'plugins.authFile.path: is required'],
     [{ auth: 'http' }, {}, 'plugins.authHttp.url: is required'],
     [{ auth: 'jwt' }, {}, 'set exactly one of jwks'],
+    [{ auth: ['builtin', 'jwt'] }, {}, 'set exactly one of jwks'],
+    [{ auth: ['builtin', 'none'] }, {}, 'none accepts every client'],
+    [{ auth: ['builtin', 'builtin'] }, {}, 'builtin is listed twice'],
+    [{ auth: ['http', 'builtin'] }, {}, 'builtin cannot follow it'],
+    [{ auth: ['builtin', './auth.js'] }, {}, 'or a list of none, builtin'],
     [{ authFile: { path: 'users' } }, {}, 'needs mqtt.listeners.tcp.auth: file'],
     [{ authFile: { acl: 'acl' } }, { auth: 'file', authFile: { path: 'users' } }, 'tcp.authFile.path: is required'],
   ])('refuses the listener %j with the plugins %j', (own, plugins, problem) => {

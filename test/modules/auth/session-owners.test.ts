@@ -29,7 +29,7 @@ const connect = (id: string, login: Login) => Client.connect(login.port, id, log
 const codeOf = async (id: string, login: Login) => (await new Client(login.port, id, login).next('connack')).reasonCode
 
 async function token(sub: string, id: string): Promise<Login> {
-  const jwt = new SignJWT({ sub, id }).setProtectedHeader({ alg: 'HS256' }).setExpirationTime('1h')
+  const jwt = new SignJWT({ sub, id, acl: 'all' }).setProtectedHeader({ alg: 'HS256' }).setExpirationTime('1h')
   return { port: first.port('tokens'), username: sub, password: Buffer.from(await jwt.sign(Buffer.from(SECRET))) }
 }
 
@@ -63,7 +63,9 @@ beforeAll(async () => {
     'plugins.auth=builtin',
     ...listener('open', 'none'),
     ...listener('tokens', 'jwt'),
-    ...[`secret=${SECRET}`, 'algorithms=HS256', 'clientIdClaim=id'].map((each) => `plugins.authJwt.${each}`),
+    ...[`secret=${SECRET}`, 'algorithms=HS256', 'clientIdClaim=id', 'permissionsClaim=acl'].map(
+      (each) => `plugins.authJwt.${each}`,
+    ),
   ]
   first = await flockmq.start(join(scratch, 'n1'), [...common, 'node.name=n1'])
   await first.ready()

@@ -65,7 +65,9 @@ function readHead({ key, wills, withWill }: HeadQuery, reader: Reader, { nowMs }
   // The will of an expired session is due, although its timer may not have fired yet.
   if (sessionEndMs(session) <= nowMs)
     return wills && reader.get(withKind(key, KIND_WILL)) !== undefined ? 'will-pending' : null
-  return headOf(key, session, readRecord(reader, key, QUEUE_RECORD)!)
+  const head = headOf(key, session, readRecord(reader, key, QUEUE_RECORD)!)
+  if (session.limitsSource) head.limitsSource = session.limitsSource
+  return head
 }
 
 function readWill(key: Uint8Array, reader: Reader): HeadResult {

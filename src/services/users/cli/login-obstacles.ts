@@ -1,5 +1,6 @@
 /** Explains why a stored user cannot log in, so that no command hands out a useless secret without a warning. */
 
+import { providerNames } from '../../../auth/provider-names.ts'
 import { apiRequestTo } from '../../../cli/api-client.ts'
 import { printFailure } from '../../../cli/report-error.ts'
 import type { Target } from '../../../cli/target.ts'
@@ -70,7 +71,7 @@ function providerObstacles({ active, config }: LoginFacts): string[] {
   }
   return Object.entries(config?.mqtt.listeners ?? {}).flatMap(([name, listener]) => {
     const auth = listener.auth ?? config!.plugins.auth
-    if (!listener.enabled || auth === 'builtin' || auth === 'none') return []
+    if (!listener.enabled || providerNames(auth).includes('builtin') || auth === 'none') return []
     return `stored users cannot log in on the listener "${name}", because its auth is "${auth}"`
   })
 }

@@ -49,7 +49,13 @@ beforeAll(async () => {
     },
     plugins: {
       auth: 'builtin',
-      authJwt: { secret: JWT_SECRET, algorithms: ['HS256'], limitsClaim: 'limits', clientIdClaim: 'device' },
+      authJwt: {
+        secret: JWT_SECRET,
+        algorithms: ['HS256'],
+        permissionsClaim: 'permissions',
+        limitsClaim: 'limits',
+        clientIdClaim: 'device',
+      },
       events: [{ name: 'recorder', types: ['client.refused'], report: (event) => void events.push(event) }],
     },
   })

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { ListenerProviders } from '../../../../src/auth/listener-providers.ts'
 import { OfflineLimits, type UserDirectory } from '../../../../src/auth/offline-limits.ts'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import { systemClock } from '../../../../src/base/time/clock.ts'
@@ -10,11 +11,8 @@ import type { Identity, SettingsPlugin } from '../../../../src/plugin/contract.t
 import { SettingsSource } from '../../../../src/tenant/index.ts'
 
 function provider(name: string, limitsOf?: UserDirectory['limitsOf'], hasCertificateRoles = false): OfflineLimits {
-  return new OfflineLimits(
-    { name, directory: limitsOf && { revision: () => 0, limitsOf } },
-    new Map(),
-    hasCertificateRoles,
-  )
+  const directory = limitsOf && { revision: () => 0, limitsOf }
+  return new OfflineLimits(new ListenerProviders([{ name, directory }]), hasCertificateRoles)
 }
 
 /** Reviews a queue with 20,000 of 50,000 messages and the policy `refuse`, in a tenant with a limit of 10,000. */
@@ -37,7 +35,7 @@ const jwt = provider('jwt')
 const raised = provider('builtin', (_tenant, _user, role) => ({ queueMessagesMax: role === 'r' ? 80_000 : 70_000 }))
 const deleted = provider('builtin', () => 'no-user')
 const login = (auth: OfflineLimits, identity: Partial<Identity> = {}) =>
-  auth.sourceOf('tcp', { attributes: {}, ...identity } as Identity)
+  auth.sourceOf('tcp', { provider: auth === jwt ? 'jwt' : 'builtin', attributes: {}, ...identity } as Identity)
 
 test.each([
   [
