@@ -5,7 +5,7 @@ const ANY = null
 
 /** The parameters that have an effect, or that request what the client does anyway, with their accepted values. */
 const ACCEPTED: Readonly<Record<string, readonly string[] | typeof ANY>> = {
-  sslmode: ['disable', 'require', 'verify-ca', 'verify-full'],
+  sslmode: ['disable', 'prefer', 'require', 'verify-ca', 'verify-full'],
   ssl: ['true'],
   sslrootcert: ['system'],
   sslaccept: ['strict'],
@@ -46,7 +46,7 @@ export interface PostgresUrl {
   user: string
   password: string
   database: string
-  /** The `sslmode` in effect, which other parameters may imply. */
+  /** The `sslmode` in effect, which other parameters may imply. Undefined for `prefer`, the default. */
   sslMode: string | undefined
   /** The names of the parameters, with libpq's in place of JDBC's. */
   parameters: string[]
@@ -114,7 +114,7 @@ export function parsePostgresUrl(text: string): PostgresUrl | string {
 function safestMode(modes: readonly string[]): string | undefined {
   if (modes.includes('verify-full')) return 'verify-full'
   const demand = modes.find((mode) => !['disable', 'allow', 'prefer', ''].includes(mode))
-  if (demand === undefined) return modes[0]
+  if (demand === undefined) return modes[0] === 'prefer' ? undefined : modes[0]
   return demand === 'verify-ca' ? demand : 'require'
 }
 

@@ -16,6 +16,10 @@ import { guardPostgres } from './postgres-wire.ts'
 const KEEP_ALIVE_MS = 30_000
 const CANCEL_REQUEST_CODE = 80_877_102
 const CANCEL_TIMEOUT_MS = 1_000
+/** The SQLSTATE of a login that pg_hba.conf refuses. */
+const INVALID_AUTHORIZATION = '28000'
+/** The message of `pg` when a connection attempt has timed out. */
+const TIMED_OUT = 'timeout expired'
 
 /** The options that accompany a PostgreSQL URL. */
 export const POSTGRES_OPTIONS = {
@@ -27,7 +31,8 @@ export const POSTGRES_OPTIONS = {
   },
   tls: {
     type: 'group',
-    sentence: 'TLS settings for PostgreSQL. TLS is used if the URL has ?sslmode=require, or if one of these is set.',
+    sentence:
+      'TLS settings for PostgreSQL. TLS is required if the URL has ?sslmode=require, or if one of these is set. Otherwise it is used, unverified, if the server offers it.',
     options: TLS_OPTIONS,
   },
 } as const satisfies OptionTable
@@ -70,16 +75,24 @@ export function postgresWarnings(options: Omit<PostgresOptions, 'password'>): st
   if (typeof url === 'string') return []
   const conflict = sslModeConflict(options)
   if (conflict !== null) return [`${conflict}. Until then, every connection to the database is refused`]
-  const isPlain = url.sslMode === undefined && !asksForTls(options.tls)
+  const isOptional = sslPolicyOf(options) === 'prefer'
   return url.parameters.flatMap((name) => {
     if (name === 'sslmode' && url.sslMode === 'verify-ca' && options.tls.ca === null)
       return 'has sslmode=verify-ca without tls.ca, so the host name is verified too; set tls.ca to skip that'
-    if (isPlain && /ssl|gssenc|channel_binding|libpq/.test(name))
-      return `has ${name}, but the connection is not encrypted; add sslmode=require, or sslmode=disable to confirm that`
+    if (isOptional && name !== 'sslmode' && /ssl|gssenc|channel_binding|libpq/.test(name))
+      return `has ${name}, but does not require TLS; add sslmode=require, or sslmode=disable to do without`
     if (name === 'schema')
       return "has schema, which has no effect: the user's search_path applies, unless a table is written as SCHEMA.TABLE"
     return /timeout/i.test(name) ? `has ${name}, which has no effect: timeouts are options of the broker` : []
   })
+}
+
+/** Returns whether connections use TLS, or null for an invalid URL. As in libpq, the default is `prefer`. */
+export function sslPolicyOf({ url, tls }: Omit<PostgresOptions, 'password'>): 'disable' | 'prefer' | 'require' | null {
+  const parsed = parsePostgresUrl(url)
+  if (typeof parsed === 'string') return null
+  if (parsed.sslMode === undefined) return asksForTls(tls) ? 'require' : 'prefer'
+  return parsed.sslMode === 'disable' ? 'disable' : 'require'
 }
 
 export interface PostgresContext {
@@ -98,19 +111,57 @@ export interface PostgresContext {
 export async function connectPostgres(options: PostgresOptions, context: PostgresContext): Promise<Client> {
   const settings = await settingsOf(options, context)
   const url = parsePostgresUrl(options.url) as PostgresUrl
+  const deadlineMs = performance.now() + context.connectTimeoutMs
+  const first = createClient(settings, url)
+  const isTlsRefusal = watchTlsRefusal(first)
+  try {
+    return await logIn(first, url).catch((error: unknown) => {
+      if (sslPolicyOf(options) !== 'prefer' || !isTlsRefusal(error)) throw error
+      const leftMs = Math.max(1, Math.ceil(deadlineMs - performance.now()))
+      const plain = { ...settings, ssl: false, enableChannelBinding: false, connectionTimeoutMillis: leftMs }
+      return logIn(createClient(plain, url), url)
+    })
+  } catch (cause) {
+    const message = `Cannot connect to PostgreSQL at ${settings.host}:${settings.port}: ${describeFailure(cause, context)}`
+    throw new BrokerError('UNAVAILABLE', message, { cause })
+  }
+}
+
+/**
+ * Returns a function that tells whether plain text may succeed where this connection has failed: the server has no
+ * TLS, its handshake failed, or pg_hba.conf has no rule for TLS. A wrong password is never repeated in plain text.
+ */
+function watchTlsRefusal(client: Client): (error: unknown) => boolean {
+  const { connection } = client
+  let stage: 'tcp' | 'tls' | 'startup' | 'password' = 'tcp'
+  const enter = (next: typeof stage) => () => void (stage = next)
+  connection.once('connect', enter('tls'))
+  connection.once('sslconnect', () => connection.stream.once('secureConnect', enter('startup')))
+  for (const method of ['CleartextPassword', 'MD5Password', 'SASL'])
+    connection.once(`authentication${method}`, enter('password'))
+  return (error) => {
+    const { code, message } = error as NodeJS.ErrnoException
+    return stage === 'tls' ? message !== TIMED_OUT : stage === 'startup' && code === INVALID_AUTHORIZATION
+  }
+}
+
+function createClient(settings: ClientConfig, url: PostgresUrl): Client {
   const client = new (pg().Client)(settings)
   // No setting can switch off PGOPTIONS and PGREPLICATION, because `pg` treats an empty one as absent.
   Object.assign(Reflect.get(client, 'connectionParameters'), { options: url.options, replication: undefined })
   // Without a listener, the loss of an idle connection would end the process.
   client.on('error', () => {})
   guardPostgres(client)
+  return client
+}
+
+async function logIn(client: Client, url: PostgresUrl): Promise<Client> {
   try {
     await (url.channelBinding === 'require' ? connectWithChannelBinding(client) : client.connect())
     return client
-  } catch (cause) {
+  } catch (error) {
     destroyPostgres(client)
-    const message = `Cannot connect to PostgreSQL at ${settings.host}:${settings.port}: ${describeFailure(cause, context)}`
-    throw new BrokerError('UNAVAILABLE', message, { cause })
+    throw error
   }
 }
 
@@ -165,7 +216,9 @@ async function settingsOf(options: PostgresOptions, context: PostgresContext): P
   const { host, port, user, database, applicationName, sslMode } = url
   const password = options.password || url.password
   let ssl: ConnectionOptions | false = false
-  if (sslMode === undefined ? asksForTls(options.tls) : sslMode !== 'disable') {
+  const policy = sslPolicyOf(options)
+  if (policy === 'prefer') ssl = { rejectUnauthorized: false }
+  else if (policy === 'require') {
     // As in libpq, `require` with a CA file always verifies the chain.
     const verify = options.tls.verify || (sslMode === 'require' && options.tls.ca !== null)
     // Without a CA of its own, `verify-ca` would accept any publicly signed certificate.
@@ -204,7 +257,7 @@ function asksForTls({ ca, cert, serverName, verify }: PostgresOptions['tls']): b
 function describeFailure(error: unknown, { connectTimeoutMs }: PostgresContext): string {
   // A host with several addresses fails with an AggregateError, which has no message.
   const message = errorMessage(error instanceof AggregateError ? error.errors[0] : error)
-  if (message === 'timeout expired') return `no response within ${connectTimeoutMs} ms`
+  if (message === TIMED_OUT) return `no response within ${connectTimeoutMs} ms`
   if (/self.signed|unable to (verify|get)/.test(message)) return `${message}; set tls.ca to the server's CA certificate`
   if (/no encryption|SSL (off|required)/.test(message)) return `${message}; for TLS, add ?sslmode=require to the URL`
   return message

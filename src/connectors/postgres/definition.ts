@@ -13,7 +13,8 @@ export const POSTGRES_CONNECTOR_OPTIONS = {
     type: 'string',
     default: null,
     required: true,
-    sentence: 'Address of the database: postgres://USER@HOST[:PORT]/DATABASE. Add ?sslmode=require for TLS.',
+    sentence:
+      'Address of the database: postgres://USER@HOST[:PORT]/DATABASE. Add ?sslmode=require to insist on verified TLS.',
   },
   password: POSTGRES_OPTIONS.password,
   batch: {

@@ -88,6 +88,13 @@ export const CORRECTIONS: readonly Correction[] = [
     isRight: (today, before) => before !== 'name' && (today === 'name' || isRefused(today)),
   },
   {
+    documented: 'A PostgreSQL URL without `sslmode` uses TLS',
+    releases: RELEASES.slice(RELEASES.indexOf('fa4c17ad')),
+    kinds: ['postgres'],
+    input: /^default (?!.*sslmode=(?!prefer))/,
+    isRight: (today, before) => before === 'plain' && today === 'nothing',
+  },
+  {
     documented: 'A `stream-offset` of 10 or 13 digits',
     releases: ['fa4c17ad'],
     kinds: ['offset'],

@@ -46,7 +46,10 @@ describe.skipIf(skipsPostgres())('auth: postgres', () => {
   beforeAll(async () => {
     authority = new Authority()
     const { cert, key } = authority.issue('server', '/CN=localhost')
-    server = await PostgresServer.start({ tls: { cert: readFileSync(cert, 'utf8'), key: readFileSync(key, 'utf8') } })
+    server = await PostgresServer.start({
+      tls: { cert: readFileSync(cert, 'utf8'), key: readFileSync(key, 'utf8') },
+      hba: ['hostssl all plain 127.0.0.1/32 reject', 'hostnossl all either 127.0.0.1/32 trust'],
+    })
     await server.query(blocks('sql')[0]!)
   })
 
@@ -299,11 +302,21 @@ describe.skipIf(skipsPostgres())('auth: postgres', () => {
       onTestFinished(() => destroyPostgres(client))
       return (await client.query('SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()')).rows[0].ssl
     }
+    await server.query("CREATE ROLE plain LOGIN PASSWORD 'p'; CREATE ROLE either LOGIN PASSWORD 'p'")
     const variables = { PGPASSWORD: POSTGRES_USER.password, PGSSLMODE: 'require', PGOPTIONS: '-c unknown=1' }
     for (const [name, value] of Object.entries(variables)) vi.stubEnv(name, value)
     onTestFinished(() => void vi.unstubAllEnvs())
     const ca = authority.ca.cert
-    expect([await usesTls(server.url), await usesTls(server.url, { ca })]).toEqual([false, true])
+    expect([await usesTls(server.url), await usesTls(server.url, { ca })]).toEqual([true, true])
+    expect([await usesTls(`${server.url}?sslmode=prefer`), await usesTls(`${server.url}?sslmode=disable`)]).toEqual([
+      true,
+      false,
+    ])
+    // As in libpq, `prefer` falls back to plain text if pg_hba.conf refuses TLS, but not after a wrong password.
+    const urlOf = (login: string) => `postgres://${login}@127.0.0.1:${server.port}/postgres`
+    expect(await usesTls(urlOf('plain:p'))).toBe(false)
+    await expect(usesTls(urlOf('plain:p'), { ca })).rejects.toThrow('pg_hba.conf rejects')
+    await expect(usesTls(urlOf('either:wrong'))).rejects.toThrow('password authentication failed')
     await expect(usesTls(`${server.url}?sslmode=require`)).rejects.toThrow('set tls.ca')
     await expect(usesTls(server.url, { ca, serverName: 'other.test' })).rejects.toThrow('does not match')
     expect(await usesTls(`${server.url}?sslmode=verify-ca`, { ca, serverName: 'other.test' })).toBe(true)

@@ -5,6 +5,7 @@ const TLS = { ca: null, cert: null, key: null, serverName: null, verify: true }
 
 test.each([
   'postgres://u@db/d',
+  'postgres://u@db/d?sslmode=prefer',
   'postgres://u@db/d?sslmode=require&sslmode=prefer',
   'postgresql://u:p%40%2F@[::1]:6432/d?sslmode=verify-full&application_name=a',
   'postgres://u:p@ss@db_1.example/d',
@@ -37,7 +38,7 @@ test.each([
   ['postgres://u@db/d?constructor=hunter2', 'parameter constructor'],
   ['postgres://u@db/d?channel_binding=hunter2', 'as channel_binding'],
   ['postgres://u@db/d?channel_binding=require&sslmode=disable', 'needs TLS'],
-  ['postgres://u@db/d?sslmode=prefer', 'as sslmode'],
+  ['postgres://u@db/d?sslmode=allow', 'as sslmode'],
   ['postgres://u@db/d?sslmode=disable', 'tls options are set'],
 ])('%s is refused without quoting it', (url, cause) => {
   const problems = postgresProblems({ url, password: null, tls: { ...TLS, ca: 'ca.pem' } })

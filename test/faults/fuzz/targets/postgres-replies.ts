@@ -33,7 +33,7 @@ export const LOGGED_IN = [`R${int32(0)}`, 'STimeZone\0UTC\0', `K${int32(1)}${int
 
 /** Logs in, runs one query and returns its rows. */
 export async function queryAt(port: number): Promise<unknown[]> {
-  const options = { url: `postgres://u:p@127.0.0.1:${port}/d`, password: null, tls: TLS }
+  const options = { url: `postgres://u:p@127.0.0.1:${port}/d?sslmode=disable`, password: null, tls: TLS }
   const client = await connectPostgres(options, { connectTimeoutMs: 600_000, applicationName: 'test' })
   try {
     return (await client.query('SELECT $1', [1])).rows

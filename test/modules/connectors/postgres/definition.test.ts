@@ -53,8 +53,8 @@ test('the password is masked and kept by an update, while errors still name the 
 test.each([
   ['sslmode=verify-ca', 'sslmode=verify-ca without tls.ca'],
   ['sslmode=disable&sslaccept=strict', 'sslaccept=strict, which excludes'],
-  ['sslsni=1', 'sslsni, but the connection is not encrypted'],
-  ['channelBinding=prefer', 'channel_binding, but the connection is not encrypted'],
+  ['sslsni=1', 'sslsni, but does not require TLS'],
+  ['channelBinding=prefer', 'channel_binding, but does not require TLS'],
   ['connect_timeout=5', 'connect_timeout, which has no effect'],
   ['schema=public', 'schema, which has no effect'],
 ])('%s is a warning, so that a node with a released configuration starts', (query, warning) => {
