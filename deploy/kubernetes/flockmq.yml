@@ -59,7 +59,7 @@ spec:
   ports:
     - { name: rpc, port: 7947, targetPort: rpc, protocol: TCP }
 ---
-# Clients connect to ready nodes through this service. Use `type: LoadBalancer` to expose it outside Kubernetes.
+# Clients connect to ready nodes through this service. It has no TLS: to expose a cluster outside Kubernetes, use tls/.
 apiVersion: v1
 kind: Service
 metadata:

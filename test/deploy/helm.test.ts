@@ -117,6 +117,7 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
     [
       {
         service: { type: 'NodePort' },
+        tls: { keepPlaintext: true },
         config: { mqtt: { listeners: { tcp: { proxyProtocol: 'required' }, ws: { trustedProxies: ['10.0.0.1'] } } } },
       },
       undefined,

@@ -47,9 +47,12 @@ tls:
   # A Secret with the keys tls.crt and tls.key. Setting it enables both listeners.
   # With `init`, port 8883 is open already, and this replaces its certificate.
   secretName: ""
+  # A new LoadBalancer or NodePort service without a certificate gets one from the chart, for the service's own names and
+  # these DNS names and IP addresses. A change keeps the CA.
+  hosts: []
   # Require client certificates signed by the Secret's ca.crt.
   requireClientCert: false
-  # Keep the plaintext listeners on 1883 and 8083 open beside the TLS listeners.
+  # Keep the plaintext listeners on 1883 and 8083 open beside the TLS listeners, and on a LoadBalancer or NodePort service.
   keepPlaintext: false
 
 # Devices publish by HTTP POST, on port 8080, or on 8443 with the settings under `tls`. See docs/http-devices.md.

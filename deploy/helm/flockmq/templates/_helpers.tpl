@@ -162,9 +162,11 @@ secrets without `init`. In a pod with an IPv6 address, the node reads 0.0.0.0 as
 {{- $init := include "flockmq.initSecret" . -}}
 {{- $initPem := dict "cert" "/etc/flockmq/init/tls-cert.pem" "key" "/etc/flockmq/init/tls-key.pem" -}}
 {{- $pem := empty $init | ternary dict $initPem -}}
-{{- if $tls.secretName }}{{ $pem = dict "cert" "/etc/flockmq/tls/tls.crt" "key" "/etc/flockmq/tls/tls.key" }}{{ end -}}
+{{- $mode := include "flockmq.tlsMode" . -}}
+{{- $tlsSecret := include "flockmq.tlsSecret" . -}}
+{{- if $tlsSecret }}{{ $pem = dict "cert" "/etc/flockmq/tls/tls.crt" "key" "/etc/flockmq/tls/tls.key" }}{{ end -}}
 {{- if $tls.requireClientCert }}{{ $pem = merge $pem (dict "ca" "/etc/flockmq/tls/ca.crt" "requireClientCert" true) }}{{ end -}}
-{{- $plaintext := or (not $pem) $tls.keepPlaintext -}}
+{{- $plaintext := or (has $mode (list "none" "inherited")) $tls.keepPlaintext -}}
 {{- $mqttHost := hasSuffix "DualStack" (.Values.service.ipFamilyPolicy | default "") | ternary "::" "0.0.0.0" | quote -}}
 cluster:
   host: 0.0.0.0
@@ -188,11 +190,12 @@ rpc:
   {{- end }}
 mqtt:
   listeners:
-    tcp: { enabled: {{ $plaintext }}, host: {{ $mqttHost }}, port: 1883 }
-    ws: { enabled: {{ $plaintext }}, host: {{ $mqttHost }}, port: 8083 }
+    {{- $isLocal := and (eq $mode "generated") (not $plaintext) }}
+    tcp: { enabled: {{ or $plaintext $isLocal }}, host: {{ ternary "127.0.0.1" $mqttHost $isLocal }}, port: 1883 }
+    ws: { enabled: {{ or $plaintext $isLocal }}, host: {{ ternary "127.0.0.1" $mqttHost $isLocal }}, port: 8083 }
     {{- if $pem }}
     {{- $ports := dict "tls" 8883 }}
-    {{- if $tls.secretName }}{{ $_ := set $ports "wss" 8084 }}{{ end }}
+    {{- if $tlsSecret }}{{ $_ := set $ports "wss" 8084 }}{{ end }}
     {{- range $type, $port := $ports }}
     {{ $type }}:
       type: {{ $type }}
@@ -259,11 +262,11 @@ flockmq-{{ toYaml $config | sha256sum | trunc 10 }}.yml
 {{- empty $cert | ternary "http" "https" -}}
 {{- end -}}
 
-{{/* The ports of the enabled MQTT listeners, by port name. */}}
+{{/* The ports of the MQTT listeners that other pods can reach, by port name. */}}
 {{- define "flockmq.clientPorts" -}}
 {{- $ports := dict -}}
 {{- range $name, $listener := (include "flockmq.config" . | fromYaml).mqtt.listeners -}}
-{{- if and (dig "enabled" true $listener) (ne (dig "type" "tcp" $listener) "unix") -}}
+{{- if and (dig "enabled" true $listener) (ne (dig "type" "tcp" $listener) "unix") (not (has $listener.host (list "127.0.0.1" "::1" "localhost"))) -}}
 {{- if not (and $listener.host $listener.port) -}}
 {{- fail (printf "config.mqtt.listeners.%s needs a port and a host, such as 0.0.0.0" $name) -}}
 {{- end -}}

@@ -4,7 +4,7 @@
 {{- $init := include "flockmq.initSecret" . }}
 {{- $usersFile := and (not $init) (eq $config.plugins.auth "file") }}
 {{- $probeScheme := eq (include "flockmq.apiScheme" .) "https" | ternary ", scheme: HTTPS" "" }}
-{{- $tlsSecrets := dict "tls" .Values.tls.secretName "rpc-tls" .Values.rpcTls.secretName }}
+{{- $tlsSecrets := dict "tls" (include "flockmq.tlsSecret" .) "rpc-tls" .Values.rpcTls.secretName }}
 {{- /* A mount of the user's at /tmp replaces the chart's, because Kubernetes refuses two at one path. */}}
 {{- $needsTmp := true }}
 {{- range .Values.extraVolumeMounts }}{{ if eq (clean .mountPath) "/tmp" }}{{ $needsTmp = false }}{{ end }}{{ end }}
@@ -38,6 +38,9 @@ metadata:
     flockmq/replica-count: {{ int $set.replicas | quote }}
     flockmq/settings-checksum: {{ include "flockmq.settingsChecksum" $ | quote }}
     flockmq/users-checksum: {{ sha256sum $.Values.auth.users | quote }}
+    {{- if ne (include "flockmq.tlsMode" $) "inherited" }}
+    flockmq/tls-mode: {{ include "flockmq.tlsMode" $ }}
+    {{- end }}
     {{- with $init }}
     flockmq/init-secret: {{ quote . }}
     {{- end }}
