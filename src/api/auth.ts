@@ -61,7 +61,7 @@ export class ApiAuthenticator {
     if (given === null) {
       throw new HttpError(
         'TOKEN_NEEDED',
-        'Missing token: send the header "Authorization: Bearer TOKEN" (see api.token and api.tokens)',
+        'Missing token: send the header "Authorization: Bearer TOKEN" (see api.token, or else the file api-token in the data directory)',
       )
     }
     const caller = this.#throttle.check(

@@ -22,7 +22,7 @@ import { docsPage, PAGE_POLICY } from './docs-page.ts'
 import { Downloads } from './downloads.ts'
 import { openApi } from './openapi.ts'
 import type { ApiRoute } from './routes.ts'
-import { addRoutes, createServer, guarded } from './server.ts'
+import { addRoutes, createServer, guarded, type TlsFiles } from './server.ts'
 import { Streams } from './sse.ts'
 import { openTls } from './tls.ts'
 import { loadCompilers } from './validation.ts'
@@ -46,6 +46,8 @@ export interface ApiOptions {
   tenants?: TenantCheck
   /** Paths of the PEM files with the HTTPS certificate and key. If both are null, the server speaks plain HTTP. */
   tls: { cert: string | null; key: string | null }
+  /** Receives the HTTPS certificate and its key at the start, and after each change. */
+  onCertificate?: (certificate: TlsFiles) => void
   certificatesInUse?: CertificatesInUse | undefined
   /** If true, the HTTP server serves only the health probes and metrics, and rejects everything under /api. */
   probesOnly?: boolean

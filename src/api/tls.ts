@@ -18,6 +18,7 @@ interface Tls {
 
 interface TlsOptions {
   tls: Omit<PemFiles, 'ca'>
+  onCertificate?: (certificate: Pick<Credentials, 'cert' | 'key'>) => void
   certificatesInUse?: CertificatesInUse | undefined
   clock: Clock
   log: Logger
@@ -33,6 +34,7 @@ export async function openTls({
   clock,
   log,
   handshakeLog = log,
+  onCertificate,
   certificatesInUse: inUse,
 }: TlsOptions): Promise<Tls | null> {
   if (tls.cert === null) return null
@@ -50,7 +52,11 @@ export async function openTls({
     refresh: (files) => reloader.refresh({ ...files, ca: null }),
     watch: (server) => {
       if (server instanceof Server) {
-        reloader.watch((credentials) => server.setSecureContext(secureOptions(credentials)))
+        onCertificate?.(reloader.current)
+        reloader.watch((credentials) => {
+          server.setSecureContext(secureOptions(credentials))
+          onCertificate?.(credentials)
+        })
         logTlsFailures(server, 'api', handshakeLog)
       }
       return () => reloader.stop()

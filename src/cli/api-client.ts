@@ -100,7 +100,8 @@ export async function openApiStream<Name extends Operation>(
     const which =
       target.pid === null
         ? 'pass it with --token-file or FLOCKMQ_API_TOKEN'
-        : (request.tokenHint ?? 'use the api.token that the node was started with')
+        : (request.tokenHint ??
+          "use the api.token that the node was started with, or run this as the node's user if it has none")
     failed(target, request, new Error(`an API token is required; ${which}`))
   }
   if (detail === undefined) failed(target, request, new Error(`HTTP ${statusCode}`))

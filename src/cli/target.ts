@@ -5,6 +5,7 @@ import type { Config } from '../config/index.ts'
 import { splitSecrets } from '../config/secret-list.ts'
 import { whyHidden } from '../node/data-dir/access.ts'
 import { findHolder, LOCK_FILE, type LockHolder } from '../node/data-dir/lock.ts'
+import { readGeneratedToken } from '../node/data-dir/token-file.ts'
 import { apiTokens } from '../node/options.ts'
 import type { FlagsOf } from './commander.ts'
 import type { withNode } from './common-options.ts'
@@ -37,7 +38,7 @@ const TOKEN_FILE_BYTES_MAX = 64 * 1024
 
 /**
  * Determines which node a CLI command talks to: the one at the given API URL, or else the one that runs in the local
- * data directory. The API token in the local configuration file is used only for the latter.
+ * data directory. The API token in the local configuration file or data directory is used only for the latter.
  */
 export function targetOf(flags: NodeFlags): Target {
   const given = flags.tokenFile === undefined ? null : readToken(flags.tokenFile)
@@ -51,7 +52,7 @@ export function targetOf(flags: NodeFlags): Target {
     }
   }
   const { config } = loadFlags(flags, ['node.data', 'api.tls.cert'])
-  const token = given ?? configuredToken(flags)
+  const token = given ?? configuredToken(flags) ?? readGeneratedToken(resolve(config.node.data))
   const { pid, api } = requireHolder(config.node.data)
   return { api, pid, token, cert: config.api.tls.cert }
 }

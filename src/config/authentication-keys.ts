@@ -1,6 +1,7 @@
 /** Names the keys that turn authentication on, and decides whether a configuration has merely left one of them out. */
+import { isLoopback } from '../base/net/loopback.ts'
 import type { LoadedConfig } from './loaded-config.ts'
-import type { Config } from './schema.ts'
+import type { Config, ListenerConfig } from './schema.ts'
 
 export const PROVIDER_KEY = 'plugins.auth'
 const LISTENER_KEY = /^mqtt\.listeners\.(.+)\.(auth|tls\.requireClientCert)$/
@@ -30,6 +31,25 @@ export function authenticationKeys({ plugins, mqtt, api, cluster, rpc }: Config)
 /** Whether any listener authenticates its clients. */
 export function authenticatesClients(config: Config): boolean {
   return authenticationKeys(config).some((key) => key === PROVIDER_KEY || LISTENER_KEY.test(key))
+}
+
+/** Whether the node generates its API token. A broker that asks its clients for a login never has an open API by default. */
+export function generatesToken(config: Config): boolean {
+  return authenticatesClients(config) && !config.api.insecure && !authenticationKeys(config).some(isApiKey)
+}
+
+/** Whether gRPC callers on other hosts need TLS. They send the same tokens as to the HTTP API, so its setting decides. */
+export function requiresGrpcTls({ api, rpc }: Config): boolean {
+  return api.tls.cert !== null && rpc.encryption !== 'off'
+}
+
+/** Whether only its loopback address protects a listener, because it accepts clients without a login. */
+export function servesLocalPagesOnly({ plugins }: Config, { auth, authFile, host, tls }: ListenerConfig): boolean {
+  const provider = auth ?? plugins.auth
+  const { guests } = authFile.path === null ? plugins.authFile : authFile
+  return (
+    isLoopback(host) && !tls.requireClientCert && (provider === 'none' || (provider === 'file' && guests !== 'none'))
+  )
 }
 
 /** Returns those of the `earlier` keys that the configuration has neither kept, replaced nor turned off explicitly. */

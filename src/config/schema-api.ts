@@ -13,7 +13,8 @@ export const API_OPTIONS = {
     type: 'secret',
     reload: 'always',
     default: null,
-    absent: 'only `tokens` apply, and without those the API requires no authentication',
+    absent:
+      'only `tokens` apply. Without those, a node whose clients log in generates a token in DATA/api-token, and any other has an open API',
     sentence: 'Bearer token with the admin role.',
   },
   tokens: {
@@ -44,7 +45,7 @@ export const API_OPTIONS = {
     reload: 'always',
     default: false,
     sentence:
-      'Allows an API without tokens, on loopback only, for a data directory that was served with one. Configured tokens still apply.',
+      'Allows an API without tokens, on loopback only, although clients log in or the data directory was served with a token. Configured tokens still apply.',
   },
   usersPerTenantMax: {
     type: 'integer',
@@ -57,7 +58,8 @@ export const API_OPTIONS = {
   tls: {
     type: 'group',
     reload: 'if-set',
-    sentence: 'Serves HTTPS instead of HTTP. Changed files are reloaded without a restart.',
+    sentence:
+      'Serves HTTPS instead of HTTP, and requires TLS of gRPC clients on other hosts. Changed files are reloaded without a restart.',
     options: {
       cert: { type: 'string', path: true, default: null, absent: 'HTTP', sentence: 'PEM file: certificate chain.' },
       key: { type: 'string', path: true, default: null, absent: 'HTTP', sentence: 'PEM file: private key.' },

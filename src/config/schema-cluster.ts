@@ -78,7 +78,7 @@ export const RPC_OPTIONS = {
     default: 'auto',
     choices: ['auto', 'mixed', 'off'],
     sentence:
-      "'auto' requires rpc.tls if it is set, and otherwise encrypts links between hosts with cluster.secret. 'mixed' also admits nodes and clients without rpc.tls, while a cluster changes over. 'off' does not encrypt with the secret, as in a service mesh.",
+      "'auto' requires rpc.tls if it is set, and otherwise encrypts links between hosts with cluster.secret. 'mixed' also admits nodes and clients without rpc.tls, while a cluster changes over. 'off' does not encrypt with the secret, and accepts gRPC tokens in clear text despite api.tls, as in a service mesh.",
   },
   tls: {
     type: 'group',

@@ -59,7 +59,7 @@ export const LISTENER_OPTIONS = {
     type: 'list',
     default: [],
     sentence:
-      'Browser origins allowed to connect, such as https://example.org, or * for all. An empty list allows all on ws and wss, and none on http and https.',
+      'Browser origins allowed to connect, such as https://example.org, or * for all. An empty list allows none on http and https. On ws and wss it allows all, but only pages of this machine if the listener is on loopback and needs no login.',
   },
   publishByGet: {
     type: 'boolean',

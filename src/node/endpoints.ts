@@ -13,7 +13,7 @@ import type { BrokerNode, EndpointsPort } from './broker-node.ts'
 import type { CertificateMonitor } from './certificates/monitor.ts'
 import { waitForAdmission } from './cluster-admission.ts'
 import type { ListenerInfo, NodeRun } from './contract.ts'
-import { apiTokens } from './options.ts'
+import { acceptedTokens } from './options.ts'
 import type { Repair } from './repair/repair.ts'
 import type { TrustDigests } from './trust/trust-digests.ts'
 import type { NodeAdmin } from './wiring/admin.ts'
@@ -121,7 +121,8 @@ export class Endpoints implements EndpointsPort<ServedNode> {
       host: config.api.host,
       port: config.api.port,
       tls: config.api.tls,
-      tokens: apiTokens(config),
+      onCertificate: (certificate) => cluster.rpc.useApiCertificate(certificate),
+      tokens: acceptedTokens(config, context),
       probesOnly: !config.node.roles.includes('api'),
       certificatesInUse: context.certificatesInUse,
       filesMax: ports.resources.filesMax,

@@ -4,13 +4,13 @@ import type { MetricSource } from '../base/metrics.ts'
 import { CERTIFICATE_PART, type HealthReason } from '../cluster/health.ts'
 import { rpcAddressOf } from '../cluster/member-metadata.ts'
 import type { UnderlayNotice, UnderlayPort } from '../cluster/underlay/index.ts'
+import { requiresGrpcTls } from '../config/authentication-keys.ts'
 import type { Config } from '../config/index.ts'
 import { CertificateReloader, type CertificatesInUse } from '../mqtt/listener/certificate-reloader.ts'
 import type { Credentials } from '../mqtt/listener/certificates.ts'
 import type { ProbeOptions, ProbeResult } from '../rpc/grpc/probe.ts'
 import { type Peers, type Rpc, type RpcOptions, startRpc, type TlsOptions } from '../rpc/index.ts'
 import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
-import { apiTokens } from './options.ts'
 
 const REQUEST_MARGIN_BYTES = 2 * 1024 * 1024
 
@@ -48,7 +48,7 @@ export async function openRpc(config: Config, parts: RpcParts): Promise<NodeRpc>
     host,
     port,
     secrets: config.cluster.secret,
-    tokens: apiTokens(config),
+    tokensNeedTls: requiresGrpcTls(config),
     validateTenant,
     // A message that is published over HTTP may be passed to another node by RPC, so it must fit in one RPC request.
     // Its HTTP body is less than twice the maximum MQTT packet size.

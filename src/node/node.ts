@@ -16,7 +16,7 @@ import { Endpoints, type ServedNode } from './endpoints.ts'
 import { openRpc } from './links.ts'
 import { memoryPlan } from './memory-limits.ts'
 import { LastCopy } from './mend/last-copy.ts'
-import { processLimits } from './options.ts'
+import { acceptedTokens, processLimits } from './options.ts'
 import type { Restarts } from './repair/driver.ts'
 import type { OpenedEngine } from './repair/open-store.ts'
 import type { Repair } from './repair/repair.ts'
@@ -50,7 +50,7 @@ export async function serveNode(setup: ProcessSetup): Promise<ServedNode> {
     defer: (callback) => void setImmediate(callback),
     network: {
       gossip: (options) => new UnderlayDriver(options),
-      rpc: openRpc,
+      rpc: (_config, parts) => openRpc(config, { ...parts, tokens: acceptedTokens(config, context) }),
       mqtt: { ticketSecrets: () => ticketSecrets(config.cluster.secret, worker?.ticketSecret), certificatesInUse },
     },
     disk,

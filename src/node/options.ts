@@ -1,11 +1,14 @@
 import { fileURLToPath } from 'node:url'
 import type { ApiToken } from '../api/index.ts'
 import { clientsHeapBytes } from '../base/io/heap-limits.ts'
+import { generatesToken, servesLocalPagesOnly } from '../config/authentication-keys.ts'
 import type { Config } from '../config/index.ts'
 import { splitSecrets } from '../config/secret-list.ts'
 import type { TenantId } from '../model/ids.ts'
 import type { MqttOptions } from '../mqtt/index.ts'
 import { maskSecrets } from '../rpc/access/token-masking.ts'
+import type { NodeContext } from './contract.ts'
+import { ensureGeneratedToken, TOKEN_FILE } from './data-dir/token-file.ts'
 import { connectionsWithin, openFilesMax } from './fd-limit.ts'
 import { heapBytesMax } from './memory-limits.ts'
 
@@ -34,7 +37,7 @@ export function mqttOptions(config: Config, own = processLimits()): MqttOptions 
   return {
     listeners: Object.entries(listeners)
       .filter(([, listener]) => listener.enabled)
-      .map(([name, listener]) => ({ name, ...listener })),
+      .map(([name, listener]) => ({ name, ...listener, localPagesOnly: servesLocalPagesOnly(config, listener) })),
     packetBytesMax: limits.packetBytesMax,
     connectTimeoutMs: limits.connectTimeoutSeconds * 1000,
     connectionsMax: connectionsWithin(own.filesMax, limits.connectionsMax, config.node.workers),
@@ -61,6 +64,14 @@ export function apiTokens({ api }: Pick<Config, 'api'>): ApiToken[] {
   return tokens.flatMap((each) =>
     [...new Set([...splitSecrets(each.token), each.token])].map((token) => ({ ...each, token })),
   )
+}
+
+/** Lists the tokens that a node accepts besides the stored ones: the configured ones, or else the one that it generates. */
+export function acceptedTokens(config: Config, { dataPath, log }: Pick<NodeContext, 'dataPath' | 'log'>): ApiToken[] {
+  if (!generatesToken(config)) return apiTokens(config)
+  const token = ensureGeneratedToken(dataPath, log)
+  maskSecrets([token])
+  return [{ name: `data/${TOKEN_FILE}`, token, role: 'admin', tenant: null }]
 }
 
 /** Keeps the configured API tokens and cluster secrets out of this process's log and events. */

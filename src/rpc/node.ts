@@ -7,7 +7,7 @@ import type { AuditSink } from './access/audit.ts'
 import { CallerMemory } from './access/caller-memory.ts'
 import type { Peers } from './contract.ts'
 import { openAuthenticator, secretAuthenticator } from './grpc/authenticator.ts'
-import type { TlsOptions } from './grpc/credentials.ts'
+import type { ServerCertificate, TlsOptions } from './grpc/credentials.ts'
 import type { DialerOptions } from './grpc/dialer.ts'
 import { type Authenticator, LINK_OPTIONS } from './link/core/index.ts'
 import type { LinkTransport } from './link/transport.ts'
@@ -36,6 +36,8 @@ export interface RpcOptions
   handshakeLog?: Logger
   /** The API tokens that may call the gRPC services defined in proto/. Default: none. */
   tokens?: readonly ApiToken[]
+  /** If true, a call from another host is refused if its token has arrived in clear text. */
+  tokensNeedTls?: boolean
   /** Maximum size of a request to one of the gRPC services defined in proto/. Default: 4 MiB. */
   requestBytesMax?: number
   /** Is charged for all callers but the cluster's nodes. Default: unlimited. */
@@ -64,6 +66,8 @@ export interface Rpc {
   setServing(serving: boolean): void
   /** Replaces the certificates for new connections in both directions. Open links stay open. */
   useTls(tls: TlsOptions): void
+  /** Sets the certificate that gRPC clients get on a port without `rpc.tls`. */
+  useApiCertificate(certificate: ServerCertificate): void
   /** Replaces the configured API tokens, for new calls. */
   setTokens(tokens: readonly ApiToken[]): void
   /**
@@ -163,6 +167,7 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
       gateway.markStarted()
       health.serving = serving
     },
+    useApiCertificate: (certificate) => server.useApiCertificate(certificate),
     setTokens: (renewed) => callers.setTokens(renewed),
     useStoredTokens(stored) {
       callers.storedTokens = stored

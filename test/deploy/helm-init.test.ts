@@ -19,9 +19,11 @@ import { CHART, hasHelm, helm, render } from './helm.ts'
 import { upgradeOver } from './helm-upgrade.ts'
 
 const passwordHash = await hashPassword('secret')
-const written = (tls: boolean) =>
-  configText({ directory: '/home/anna/broker', seeds: [], tls, user: 'anna', passwordHash }, planConfigs([], [])[0]!)
-const init = { secretName: 'flockmq-init', config: written(true) }
+const written = configText(
+  { directory: '/home/anna/broker', seeds: [], plaintext: false, user: 'anna', passwordHash },
+  planConfigs([], [])[0]!,
+)
+const init = { secretName: 'flockmq-init', config: written }
 const configIn = (all: Map<string, Document>) => atob(all.get('Secret/flockmq-config').data['flockmq.yml'])
 const plainManifests = () =>
   manifests(
@@ -110,7 +112,7 @@ describe.skipIf(!hasHelm && !process.env.CI)('the chart with the files of init (
       [{ init: { secretName: 'mine' } }, 'Set both'],
       [{ init: { config: init.config } }, 'Set both'],
       [{ init: { ...init, config: 'broker/flockmq.yml' } }, 'Pass it with --set-file'],
-      [{ init: { ...init, config: written(false) } }, 'from `flockmq init --tls`'],
+      [{ init: { ...init, config: 'plugins: { auth: builtin }' } }, 'from `flockmq init --tls`'],
       [{ init, auth: { users: 'users: []' } }, 'cannot be combined with init'],
       [{ init, auth: { existingSecret: 'mine' } }, 'cannot be combined with init'],
     ] as const)

@@ -46,7 +46,10 @@ const FREE_PORTS = ANY_PORTS.filter((argument) => argument !== '--set')
 export async function startBroker(options: BrokerOptions = {}): Promise<TestBroker> {
   const directory = mkdtempSync('/tmp/flockmq-broker-')
   const data = join(directory, 'data')
-  const set = ['log.level=warn', ...(options.set ?? [])]
+  const { set: own = [] } = options
+  // Tests of logins call the API without a token, unless they configure one.
+  const openApi = own.some((setting) => /\.(auth|requireClientCert)=/.test(setting)) ? ['api.insecure=true'] : []
+  const set = ['log.level=warn', ...openApi, ...own]
   const companions = await CompanionNodes.start(set)
   const settings = [`node.data=${data}`, ...FREE_PORTS, ...set, ...(companions?.settings ?? [])]
   const started = options.process ? await startProcess(data, settings) : await startInside(settings, options)

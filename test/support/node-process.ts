@@ -4,6 +4,7 @@ import { basename } from 'node:path'
 import type { Member, MemberList } from '../../src/cluster/member-list.ts'
 import { childrenOf } from '../../src/loadgen/proc.ts'
 import type { ListenerInfo } from '../../src/node/contract.ts'
+import { readGeneratedToken } from '../../src/node/data-dir/token-file.ts'
 import { type CliProcess, type Finished, type RunOptions, runCli, spawnProgram } from '../modules/cli/run-cli.ts'
 import { builtMain } from './build.ts'
 import { freePort, freePorts } from './free-ports.ts'
@@ -30,7 +31,7 @@ export interface NodeOptions extends Omit<RunOptions, 'input'> {
   host?: string
   /** Whether the ports stay the same across restarts. By default the system chooses them at each start. */
   keepsPorts?: boolean
-  /** The API token that requests carry. */
+  /** The API token that requests carry. Default: the one that the node has generated, if any. */
   token?: string
   /** The node's certificate, if it has a listener named `tls` and its API uses TLS. */
   certificate?: string
@@ -302,9 +303,9 @@ export class NodeProcess {
 
   /** Sends an HTTP request with the token, and with `body` as JSON. */
   async fetch(method: string, path: string, body?: unknown): Promise<Response> {
-    const { token } = this.options
+    const token = this.options.token ?? readGeneratedToken(this.data)
     const headers = {
-      ...(token !== undefined && { authorization: `Bearer ${token}` }),
+      ...(token !== null && { authorization: `Bearer ${token}` }),
       ...(body !== undefined && { 'content-type': 'application/json' }),
     }
     const signal = AbortSignal.timeout(REQUEST_MS_MAX)

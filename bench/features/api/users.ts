@@ -36,7 +36,7 @@ export function usersCommand(program: Command): void {
 }
 
 async function measure({ users, nodes, logins }: Load): Promise<string> {
-  const flock = await LocalCluster.start({ nodes, set: ['plugins.auth=builtin'], nodeOptions: [] })
+  const flock = await LocalCluster.start({ nodes, set: ['plugins.auth=builtin', 'api.insecure=true'], nodeOptions: [] })
   try {
     const { host, apiPort, directory } = flock.nodes[0]!.target
     const api = `http://${host}:${apiPort}`

@@ -48,7 +48,7 @@ export async function initSecure(checkout?: string): Promise<SecureSetup> {
   const { next } = JSON.parse(await runProgram(checkout, ['init', directory, '--tls', '--cluster', hosts, '--json']))
   const config = join(directory, 'flockmq.yml')
   const { node: _node, api: _api, cluster, ...kept } = parse(readFileSync(config, 'utf8'))
-  writeFileSync(config, stringify({ ...kept, cluster: { secretFile: cluster.secretFile } }))
+  writeFileSync(config, stringify({ ...kept, api: { insecure: true }, cluster: { secretFile: cluster.secretFile } }))
   const { cert, key } = kept.mqtt.listeners.tls.tls
   return { config, cert, key, ca: join(directory, /--ca .*\/([\w-]+\.pem)/.exec(next.publish)![1]!), checkout }
 }

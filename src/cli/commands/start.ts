@@ -4,12 +4,14 @@ import { BrokerError } from '../../base/errors.ts'
 import { collectBuffersEarly } from '../../base/io/buffer-collector.ts'
 import type { Logger } from '../../base/logging.ts'
 import { NETWORK_PART, STANDBY_PART } from '../../cluster/health.ts'
+import { generatesToken } from '../../config/authentication-keys.ts'
 import type { Config } from '../../config/index.ts'
 import { MEMORY_BYTES_MIN } from '../../config/memory-plan.ts'
 import type { ConfigSource, Launch, RunningNode } from '../../node/contract.ts'
 import { AuthenticationOmitted } from '../../node/data-dir/authentication-file.ts'
 import { LOG_FILE, openDataDirectory } from '../../node/data-dir/data-dir.ts'
 import type { DirectoryLock } from '../../node/data-dir/lock.ts'
+import { TOKEN_FILE } from '../../node/data-dir/token-file.ts'
 import { openFilesMax } from '../../node/fd-limit.ts'
 import { paceGarbageCollection } from '../../node/gc-pacing.ts'
 import { withKubernetesZone } from '../../node/kubernetes-zone.ts'
@@ -200,6 +202,7 @@ function announce(node: RunningNode, config: Config, facts: StartFacts): void {
   }
   const lines = node.listeners.map(({ name, type, address }) => `listening  ${name} (${type}) ${address}`)
   if (url !== null) lines.push(`console    ${url}`)
+  if (url !== null && generatesToken(config)) lines.push(`API token  in ${join(path, TOKEN_FILE)}`)
   lines.push(
     `${isReady ? 'ready  ' : 'started'}    flockmq ${version()}, data ${path}, pid ${process.pid}, in ${ms} ms`,
   )

@@ -20,7 +20,8 @@ export interface InitialSettings {
   directory: string
   /** The gossip addresses through which the new node finds its cluster. Empty if it runs alone. */
   seeds: readonly string[]
-  tls: boolean
+  /** If true, the listener without TLS is open to other machines too. */
+  plaintext: boolean
   user: string
   passwordHash: string
 }
@@ -29,7 +30,7 @@ export const BACKEND_ROLE = 'backend'
 
 /** Returns the text of the configuration file that `flockmq init` writes. */
 export function configText(
-  { directory, seeds, tls, user, passwordHash }: InitialSettings,
+  { directory, seeds, plaintext, user, passwordHash }: InitialSettings,
   { node, data, gossipHost, wildcard, ports }: ConfigPlan,
 ): string {
   const port = (name: keyof Ports) => (node === null && ports[name] === DEFAULT_PORTS[name] ? undefined : ports[name])
@@ -47,12 +48,12 @@ export function configText(
     rpc: onlyPort('rpc'),
     mqtt: {
       listeners: {
-        tls: tls ? { type: 'tls', host: wildcard, port: port('tls'), tls: pem() } : undefined,
-        tcp: tls ? onlyPort('tcp') : { host: wildcard, port: port('tcp') },
+        tls: { type: 'tls', host: wildcard, port: port('tls'), tls: pem() },
+        tcp: plaintext ? { host: wildcard, port: port('tcp') } : onlyPort('tcp'),
         ws: onlyPort('ws'),
       },
     },
-    api: { port: port('api'), tokenFile: pathOf(FILE_NAMES.token), ...(tls && { host: wildcard, tls: pem() }) },
+    api: { port: port('api'), tokenFile: pathOf(FILE_NAMES.token), host: wildcard, tls: pem() },
     tenants: { default: { overlappingSubscriptions: 'copy-each', queueOrderedGroups: true } },
     plugins: {
       auth: 'builtin',
@@ -67,11 +68,12 @@ export function configText(
       'Where the node listens for other nodes, which need the secret. Add one with `flockmq invite HOST`.',
     'cluster.expect':
       'The cluster first forms when this many nodes see each other. Do not change the number when you add nodes.',
-    ...(!tls && {
-      'mqtt.listeners.tcp':
-        'Passwords travel in clear text on this listener. On an untrusted network, use TLS instead.',
-    }),
-    'mqtt.listeners.tls': 'The default listeners without TLS stay open too, on loopback only.',
+    ...(plaintext
+      ? {
+          'mqtt.listeners.tcp':
+            'Passwords travel in clear text on this listener. On an untrusted network, use TLS instead.',
+        }
+      : { 'mqtt.listeners.tls': 'The default listeners without TLS stay open too, on loopback only.' }),
     'tenants.default.overlappingSubscriptions': 'Sends one copy per subscription identifier, as Node-RED needs.',
     'tenants.default.queueOrderedGroups': 'Keeps an ordered group of clean sessions in order when its members change.',
     'plugins.authBuiltin.firstUser': 'Created at the first start. Change it here, or with `flockmq users`.',

@@ -4,6 +4,7 @@ import { join, resolve, sep } from 'node:path'
 import { checkFirstUser } from '../../auth/builtin/first-user.ts'
 import { generateSecret } from '../../auth/generated-secret.ts'
 import { hashPassword } from '../../auth/password.ts'
+import { makeStdoutPrivate } from '../../base/io/private-files.ts'
 import { systemClock, within } from '../../base/time/clock.ts'
 import { addressOf, parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
 import { resolveName } from '../../cluster/underlay/shell/dns.ts'
@@ -18,7 +19,7 @@ import { printWarnings } from '../report-error.ts'
 import { createFiles, type NewFile } from '../write-files.ts'
 import { BACKEND_ROLE, configText, FILE_NAMES } from './config-text.ts'
 import type { declareInit } from './declaration.ts'
-import { DEFAULT_PORTS, type Endpoint, ipOf, isAllLoopback, planConfigs } from './plan.ts'
+import { type Endpoint, ipOf, isAllLoopback, planConfigs } from './plan.ts'
 
 export type InitFlags = FlagsOf<typeof declareInit>
 
@@ -47,9 +48,7 @@ const CA_ADVICE = [
 
 /** Writes a configuration with its secrets into a directory. It writes all files, or none. */
 export async function init(given: string, flags: InitFlags): Promise<number> {
-  const { user, tls = false, tlsName = [], rsa = false } = flags
-  if (tlsName.length > 0 && !tls) throw usageError('--tls-name needs --tls')
-  if (rsa && !tls) throw usageError('--rsa needs --tls')
+  const { user, plaintext = false, tlsName = [], rsa = false } = flags
   const directory = resolve(given)
   const data = checkedDataPath(directory, flags.data)
   const nodes = parseNodes(flags.cluster)
@@ -61,7 +60,7 @@ export async function init(given: string, flags: InitFlags): Promise<number> {
   const [problem] = checkFirstUser({ name: user, passwordHash })
   if (problem !== undefined) throw usageError(`--user: ${problem}`)
 
-  const resolved = tls ? await resolveHosts(nodes) : []
+  const resolved = await resolveHosts(nodes)
   const plans = planConfigs(nodes, ownAddresses())
   if (data !== undefined) {
     if (plans.length > 1)
@@ -71,29 +70,27 @@ export async function init(given: string, flags: InitFlags): Promise<number> {
   const files: NewFile[] = [
     ...plans.map((plan) => ({
       name: plan.file,
-      text: configText({ directory, seeds, tls, user, passwordHash }, plan),
+      text: configText({ directory, seeds, plaintext, user, passwordHash }, plan),
     })),
     { name: FILE_NAMES.token, text: `${randomBytes(24).toString('hex')}\n` },
     { name: FILE_NAMES.secret, text: `${randomBytes(32).toString('hex')}\n` },
-    ...(tls ? await certificateFiles([...hosts, ...ownHosts(), ...resolved.flatMap(({ ips }) => ips)], rsa) : []),
+    ...(await certificateFiles([...hosts, ...ownHosts(), ...resolved.flatMap(({ ips }) => ips)], rsa)),
   ]
   const pathOf = (name: string) => shellWord(join(directory, name))
   const start = (file: string) => `flockmq start -c ${pathOf(file)}`
   const { file, ports } = plans[0]!
-  const hasDefaults = ports.tcp === DEFAULT_PORTS.tcp && ports.api === DEFAULT_PORTS.api
-  const plain = hasDefaults ? '' : ` --url mqtt://127.0.0.1:${ports.tcp}`
-  const broker = tls ? ` --url mqtts://localhost:${ports.tls} --ca ${pathOf(FILE_NAMES.ca)}` : plain
+  const broker = `--url mqtts://localhost:${ports.tls} --ca ${pathOf(FILE_NAMES.ca)}`
   const result: InitResult = {
     files: createFiles(directory, files, 'choose another directory'),
     user,
     password: flags.stdin ? null : password,
     seeds,
-    console: `${tls ? 'https://localhost' : 'http://127.0.0.1'}:${ports.api}/console/`,
+    console: `https://localhost:${ports.api}/console/`,
     tokenFile: join(directory, FILE_NAMES.token),
     nodes: plans.flatMap(({ node, file }) => (node ? { name: node.name, host: node.host, start: start(file) } : [])),
     next: {
       start: start(file),
-      publish: `flockmq pub${broker} -u ${shellWord(user)} -t hello -m world -P`,
+      publish: `flockmq pub ${broker} -u ${shellWord(user)} -t hello -m world -P`,
       invite: `flockmq invite ${nodes.length > 0 && isAllLoopback(nodes) ? 'NAME --local 100' : 'HOST'} -c ${pathOf(file)}`,
     },
   }
@@ -105,7 +102,8 @@ export async function init(given: string, flags: InitFlags): Promise<number> {
         `flockmq certs renew ${pathOf(FILE_NAMES.cert)} --add-host ADDRESS`,
     ),
   )
-  return show({ json: flags.json === true }, result, () => formatResult(result, isAllLoopback(nodes), tls))
+  if (result.password !== null) makeStdoutPrivate()
+  return show({ json: flags.json === true }, result, () => formatResult(result, isAllLoopback(nodes)))
 }
 
 /** Returns the absolute path of `--data`. A node would refuse a data directory that holds the configuration's files. */
@@ -182,7 +180,7 @@ export function ownAddresses(): string[] {
 }
 
 /** @param isLocal true if all nodes run on this machine */
-function formatResult(result: InitResult, isLocal: boolean, tls: boolean): string {
+function formatResult(result: InitResult, isLocal: boolean): string {
   const { files, user, password, seeds, tokenFile, next } = result
   return [
     ...files.map((file) => `created   ${file}`),
@@ -190,7 +188,7 @@ function formatResult(result: InitResult, isLocal: boolean, tls: boolean): strin
     ...(password === null ? [] : [`password  ${password}   (shown only now)`]),
     `role      ${BACKEND_ROLE}   (all topics, for consumers: flockmq users add NAME --role ${BACKEND_ROLE})`,
     '',
-    ...(tls ? CA_ADVICE : []),
+    ...CA_ADVICE,
     ...(isLocal
       ? []
       : [`Before the first start, copy these files to the same path on each node (${seeds.join(', ')}).`]),

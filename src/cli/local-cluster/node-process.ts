@@ -1,6 +1,7 @@
 /** Runs one node as a child process, and reports its output, readiness and exit. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
+import { readGeneratedToken } from '../../node/data-dir/token-file.ts'
 import type { NodePlan } from './plan.ts'
 
 const REQUEST_MS_MAX = 2_000
@@ -38,7 +39,8 @@ export class NodeProcess {
   }
 
   /** Whether the node is ready and sees at least `nodes` live members. False if it does not respond. */
-  async isReady(nodes: number, token: string | null): Promise<boolean> {
+  async isReady(nodes: number, configured: string | null): Promise<boolean> {
+    const token = configured ?? readGeneratedToken(this.plan.data)
     const headers: Record<string, string> = token === null ? {} : { authorization: `Bearer ${token}` }
     const options = { headers, signal: AbortSignal.timeout(REQUEST_MS_MAX) }
     try {

@@ -38,8 +38,9 @@ export function SignIn({ reason }: { reason: string | null }): VNode {
         </Form>
         <p class="muted">
           After <code>flockmq init</code>, the token is in the file <code>api-token</code>, next to{' '}
-          <code>flockmq.yml</code>. Otherwise use <code>api.token</code> from the node’s configuration, or a token that
-          an administrator created for you. It is kept until you close this tab.
+          <code>flockmq.yml</code>. Otherwise use <code>api.token</code> from the node’s configuration, the file{' '}
+          <code>api-token</code> in its data directory, or a token that an administrator created for you. It is kept
+          until you close this tab.
         </p>
       </div>
     </main>

@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
-import { listsOrigin } from '../listener/handshake.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
 import type { TrustedProxies } from '../listener/trusted-proxies.ts'
+import { listsOrigin, mayUseHost, type PagePolicy } from '../listener/web-pages.ts'
 import type { Services } from '../services.ts'
 import type { Refusal } from '../session/effects.ts'
 import type { Downloads } from './downloads.ts'
@@ -40,7 +40,7 @@ export type HandlerServices = PublisherServices & RetainedServices & Services<'e
 export interface Peer {
   readonly socket: ConnectionInfo
   readonly login: ConnectionLogin
-  readonly origins: readonly string[]
+  readonly pages: PagePolicy
   readonly publishByGet: boolean
   readonly proxies: TrustedProxies
 }
@@ -83,7 +83,7 @@ export class DeviceHandler {
 
   async #route(exchange: Exchange, peer: Peer): Promise<Response> {
     const { request } = exchange
-    checkOrigin(exchange, peer.origins)
+    checkOrigin(exchange, peer.pages)
     if (request.method === 'OPTIONS') {
       // Load balancers check with OPTIONS. A browser's preflight must succeed, or its page could not read the 503.
       if (request.headers['access-control-request-method'] === undefined) await this.#checkAvailable()
@@ -167,10 +167,15 @@ function checkDeliberate({ headers }: IncomingMessage): void {
  * Refuses a request from a web page whose origin is not listed. Any page can make a browser send a POST, with the
  * credentials or certificate that the browser has stored, and to an address that only the browser can reach.
  */
-function checkOrigin({ request, response }: Exchange, origins: readonly string[]): void {
-  const { origin } = request.headers
+function checkOrigin({ request, response }: Exchange, pages: PagePolicy): void {
+  const { origin, host = '' } = request.headers
+  if (!mayUseHost(pages, host)) {
+    const allowed = 'localhost, an IP address, or a host in the listener option "origins"'
+    throw new RequestRefused(403, `On a listener without logins, the Host header must be ${allowed}`)
+  }
   if (origin === undefined) return
-  if (!listsOrigin(origins, origin)) throw new RequestRefused(403, 'The origin is not in the listener option "origins"')
+  if (!listsOrigin(pages.origins, origin))
+    throw new RequestRefused(403, 'The origin is not in the listener option "origins"')
   response.setHeader('Access-Control-Allow-Origin', origin)
   response.setHeader('Access-Control-Expose-Headers', `${MESSAGE_HEADERS}, Retry-After`)
 }

@@ -18,6 +18,7 @@ import { FairPool } from '../../rpc/access/fair-pool.ts'
 import type { Ticket } from '../admission/index.ts'
 import type { ConnectionInfo, ListenerOptions, Transport } from '../listener/index.ts'
 import { TrustedProxies } from '../listener/trusted-proxies.ts'
+import { pagePolicyOf } from '../listener/web-pages.ts'
 import type { Services } from '../services.ts'
 import type { Refusal } from '../session/effects.ts'
 import { HttpConnection, type RequestHandler } from './connection.ts'
@@ -34,7 +35,7 @@ const PAYLOAD_BYTES_MAX = 128 * 1024 * 1024
 
 type ParseError = NodeJS.ErrnoException & { reason?: string }
 
-interface HttpListener extends Pick<Peer, 'origins' | 'publishByGet' | 'proxies'> {
+interface HttpListener extends Pick<Peer, 'pages' | 'publishByGet' | 'proxies'> {
   /** The number of responses by status. */
   readonly responses: Map<number, number>
 }
@@ -63,9 +64,15 @@ export class HttpDeviceServer implements MetricSource {
     this.#memory = services.callerMemory ?? new CallerMemory()
     this.#payloads = new FairPool({ capacity, reserve: 0, refusal: 'Too many HTTP payloads are pending on this node' })
     this.#handler = new DeviceHandler(services, new Downloads(capacity, services.clock, this.#memory), unavailability)
-    for (const { name, origins = [], publishByGet = false, trustedProxies = [] } of listeners) {
+    for (const listener of listeners) {
+      const { name, publishByGet = false, trustedProxies = [] } = listener
       const proxies = new TrustedProxies(name, trustedProxies)
-      this.#listeners.set(name, { origins, publishByGet, proxies, responses: new Map([[200, 0]]) })
+      this.#listeners.set(name, {
+        pages: pagePolicyOf(listener),
+        publishByGet,
+        proxies,
+        responses: new Map([[200, 0]]),
+      })
     }
     // A device that writes its request by hand often omits the Host header, which has no use here.
     this.#parser = createServer({

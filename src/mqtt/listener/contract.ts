@@ -172,6 +172,8 @@ export interface ListenerOptions {
    * `*` allows all. Clients that send no origin are always accepted.
    */
   origins?: readonly string[]
+  /** If true, the web pages of other machines are refused unless `origins` lists them. */
+  localPagesOnly?: boolean
   /** Whether an HTTP GET with the parameter `payload` publishes. */
   publishByGet?: boolean
   /** Addresses and CIDR ranges of the proxies whose `X-Forwarded-For` and `tls.fromProxy` are trusted. Absent or empty trusts none. */

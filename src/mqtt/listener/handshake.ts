@@ -121,8 +121,3 @@ const QUOTED_CHARS_MAX = 100
 export function quoted(text: string): string {
   return `"${shortened(text, QUOTED_CHARS_MAX)}"`
 }
-
-/** Whether the listener option `origins` names a browser's origin, or has `*`. */
-export function listsOrigin(origins: readonly string[], origin: string): boolean {
-  return origins.includes(origin) || origins.includes('*')
-}

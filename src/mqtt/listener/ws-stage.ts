@@ -6,8 +6,9 @@ import { errorMessage } from '../../base/errors.ts'
 import { ws } from '../../base/io/libraries.ts'
 import { PIPELINE_OPTIONS, pipelineOf, RequestPipeline } from '../../base/net/http-pipelining.ts'
 import { LINGER_MS, type ListenerOptions } from './contract.ts'
-import { type Handshake, listsOrigin, quoted, recordFailure } from './handshake.ts'
+import { type Handshake, quoted, recordFailure } from './handshake.ts'
 import { TrustedProxies } from './trusted-proxies.ts'
+import { mayOpenWebSocket, type PagePolicy, pagePolicyOf } from './web-pages.ts'
 
 const HEADER_BYTES_MAX = 8 * 1024
 /**
@@ -39,13 +40,13 @@ export class WsStage {
   #sockets: WebSocketServer | null = null
   readonly #handshakes = new WeakMap<Duplex, Handshake>()
   readonly #path: string
-  readonly #origins: readonly string[]
+  readonly #pages: PagePolicy
   readonly #proxies: TrustedProxies
   readonly #next: Next
 
   constructor(options: ListenerOptions, next: Next) {
     this.#path = options.path ?? '/mqtt'
-    this.#origins = options.origins ?? []
+    this.#pages = pagePolicyOf(options)
     this.#proxies = new TrustedProxies(options.name, options.trustedProxies ?? [])
     this.#next = next
     this.#server = createServer({ maxHeaderSize: HEADER_BYTES_MAX, ...PIPELINE_OPTIONS })
@@ -133,7 +134,7 @@ export class WsStage {
         reason: `the client requested the URL path ${quoted(path)}, but the listener serves "${this.#path}"`,
       }
     const { origin } = request.headers
-    if (origin !== undefined && this.#origins.length > 0 && !listsOrigin(this.#origins, origin)) {
+    if (origin !== undefined && !mayOpenWebSocket(this.#pages, origin)) {
       return { status: '403 Forbidden', reason: `the origin ${quoted(origin)} is not in the listener option "origins"` }
     }
     const offered = request.headers['sec-websocket-protocol']?.split(',').map((name) => name.trim()) ?? []

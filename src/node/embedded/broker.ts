@@ -4,10 +4,12 @@ import { join } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { sleep, systemClock } from '../../base/time/clock.ts'
+import { generatesToken } from '../../config/authentication-keys.ts'
 import type { Config } from '../../config/index.ts'
 import { createLogger } from '../../telemetry/logging.ts'
 import type { ListenerInfo, RunningNode } from '../contract.ts'
 import { type DataDirectory, openDataDirectory } from '../data-dir/data-dir.ts'
+import { readGeneratedToken } from '../data-dir/token-file.ts'
 import { startNode } from '../index.ts'
 import { version } from '../version.ts'
 import { closableClock } from './closable-clock.ts'
@@ -84,6 +86,7 @@ export async function startEmbedded(config: BrokerConfig = {}): Promise<Broker> 
   return {
     url: urlOf(node.listeners, loaded.config),
     addresses,
+    apiToken: generatesToken(loaded.config) ? readGeneratedToken(path) : null,
     publish: (topic, payload, options) => messages.publish(topic, payload, options),
     subscribe: (filter, handler, options) => messages.subscribe(filter, handler, options),
     stop,

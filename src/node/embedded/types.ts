@@ -27,6 +27,8 @@ export interface Broker {
   readonly url: string
   /** The bound address of every listener by name, and those of `api`, `cluster` and `rpc`. */
   readonly addresses: Readonly<Record<string, string>>
+  /** The bearer token that the broker has generated for its API, because clients log in and none is configured. Otherwise null. */
+  readonly apiToken: string | null
   /**
    * Publishes a message. At QoS 1 and 2, the promise resolves once everything that must keep the message, such as the
    * queues of persistent sessions, has stored it.

@@ -1,12 +1,13 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { Api } from '../../api/index.ts'
+import { generatesToken } from '../../config/authentication-keys.ts'
 import type { Config, LoadedConfig } from '../../config/index.ts'
 import type { LogLevels } from '../../services/maintenance/log-levels.ts'
 import type { BrokerNode } from '../broker-node.ts'
 import { checkReloadedFiles } from '../check-files.ts'
 import type { ConfigSource } from '../contract.ts'
 import { AuthenticationFile } from '../data-dir/authentication-file.ts'
-import { apiTokens, callerBudget, maskConfiguredSecrets, mqttOptions } from '../options.ts'
+import { acceptedTokens, apiTokens, callerBudget, maskConfiguredSecrets, mqttOptions } from '../options.ts'
 import { CONFIGURED_MS_MAX } from '../pending-definitions.ts'
 import { ConfigReloader } from '../reloader.ts'
 import { reloadSettings } from './configuration.ts'
@@ -64,8 +65,8 @@ async function apply(
   if (config.log.level !== previous.log.level) logLevels.configure(config.log.level)
   cluster.setSeeds(config.cluster.seeds)
   maskConfiguredSecrets(config)
-  const tokens = apiTokens(config)
-  if (!isDeepStrictEqual(tokens, apiTokens(previous))) {
+  const tokens = acceptedTokens(config, context)
+  if (generatesToken(previous) || !isDeepStrictEqual(tokens, apiTokens(previous))) {
     api?.setTokens(tokens)
     cluster.rpc.setTokens(tokens)
   }

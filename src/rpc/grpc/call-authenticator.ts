@@ -1,4 +1,5 @@
 import type { Http2Session, IncomingHttpHeaders } from 'node:http2'
+import type { Socket } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from '../../base/logging.ts'
 import { isLoopback } from '../../base/net/loopback.ts'
@@ -23,6 +24,8 @@ export interface CallAuthenticatorOptions extends ProtectionSettings {
   /** The address that the RPC port is bound to. */
   host: string
   tokens: readonly ApiToken[]
+  /** If true, a call from another host is refused if its token has arrived in clear text. */
+  tokensNeedTls?: boolean
   clock: Clock
   log: Logger
 }
@@ -74,7 +77,7 @@ export class CallAuthenticator {
    * Refusal} for any other caller.
    */
   identify(session: Http2Session, headers: IncomingHttpHeaders): ApiCaller | null {
-    if (headers[NODE_AUTH.node] === undefined) return this.#operator(session.socket.remoteAddress ?? '', headers)
+    if (headers[NODE_AUTH.node] === undefined) return this.#operator(session.socket, headers)
     this.#checkNode(session, headers)
     return null
   }
@@ -116,7 +119,13 @@ export class CallAuthenticator {
     }
   }
 
-  #operator(address: string, { authorization }: IncomingHttpHeaders): ApiCaller {
+  #operator(socket: Socket & { encrypted?: boolean }, { authorization }: IncomingHttpHeaders): ApiCaller {
+    const address = socket.remoteAddress ?? ''
+    if (this.#options.tokensNeedTls && authorization !== undefined && !socket.encrypted && !isLoopback(address)) {
+      const advice =
+        "connect with TLS and the CA of the node's certificate, and replace the token if the network is not trusted"
+      throw new Refusal(status.UNAUTHENTICATED, `A token from another host needs TLS: ${advice}`)
+    }
     const stored = storedTokenOf(authorization)
     const given = this.#tokens.isEmpty ? stored : bearerTokenOf(authorization)
     if (given === null) {

@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto'
 import type { ConnectionOptions, TlsOptions as ListenerOptions } from 'node:tls'
 import { deriveSecretKey } from '../../cluster/secret-keys.ts'
 import { tlsPolicy } from '../tls/tls-policy.ts'
@@ -12,12 +13,21 @@ export interface TlsOptions {
   key: Buffer
 }
 
+/** A certificate chain and its key, as PEM. It proves only the server's identity, and admits no node. */
+export interface ServerCertificate {
+  cert: Buffer
+  key: Buffer
+}
+
 export interface PreSharedKey {
   identity: string
   psk: Buffer
 }
 
 export const HANDSHAKE_MS_MAX = 10_000
+
+/** The form of a key's identity. A client that resumes a session sends its ticket in the same field. */
+const IDENTITY = /^[0-9a-f]{32}$/
 
 /** OpenSSL binds a key from `pskCallback` to SHA-256. The maximum version overrides Node's `--tls-max-v1.2`. */
 const PSK_POLICY = {
@@ -38,19 +48,30 @@ export async function preSharedKeyOf(secret: string): Promise<PreSharedKey> {
   return { identity: identity.export().toString('hex', 0, 16), psk: key.export() }
 }
 
-/** Returns the options of a TLS server that accepts the certificates of `tls`, and each of `keys`. */
-export function listenerTls(tls: TlsOptions | null, keys: readonly PreSharedKey[]): ListenerOptions {
+/**
+ * Returns the options of a TLS server that accepts the certificates of `tls`, and each of `keys`.
+ * @param own the certificate for clients without a key, if `tls` is null
+ */
+export function listenerTls(
+  tls: TlsOptions | null,
+  keys: readonly PreSharedKey[],
+  own: ServerCertificate | null = null,
+): ListenerOptions {
   const options: ListenerOptions = {
     // Node.js would demand a certificate even from a client with a key. A port with keys also accepts plain text, and
     // checks the secret or a token after the handshake.
-    requestCert: keys.length === 0,
+    requestCert: tls !== null && keys.length === 0,
     rejectUnauthorized: true,
     handshakeTimeout: HANDSHAKE_MS_MAX,
     ALPNProtocols: ['h2'],
     ...tlsPolicy(process.versions.openssl),
-    ...(tls === null ? PSK_POLICY : { ca: tls.authority, cert: tls.certificate, key: tls.key }),
+    ...(tls === null ? { ...PSK_POLICY, ...own } : { ca: tls.authority, cert: tls.certificate, key: tls.key }),
   }
-  if (keys.length > 0) options.pskCallback = (_socket, id) => keys.find(({ identity }) => identity === id)?.psk ?? null
+  // A node with another secret gets a key that fails. With the certificate, it would report that as the cause instead.
+  const unknown = (id: string) => (own !== null && IDENTITY.test(id) ? randomBytes(32) : null)
+  if (keys.length > 0) {
+    options.pskCallback = (_socket, id) => keys.find(({ identity }) => identity === id)?.psk ?? unknown(id)
+  }
   return options
 }
 

@@ -18,7 +18,7 @@ import { UnauthenticatedConnections } from '../access/unauthenticated-connection
 import type { AcceptWire } from '../link/transport.ts'
 import { CONNECTION_BYTES, SOCKET_BYTES, streamBytesOf } from './call-memory.ts'
 import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
-import { type PreSharedKey, preSharedKeyOf, type TlsOptions } from './credentials.ts'
+import { type PreSharedKey, preSharedKeyOf, type ServerCertificate, type TlsOptions } from './credentials.ts'
 import { mayCall } from './expired-peers.ts'
 import { grpc } from './library.ts'
 import { TlsAcceptor, type TlsAcceptorOptions } from './tls-acceptor.ts'
@@ -170,6 +170,10 @@ export class GrpcServer {
   /** Replaces the TLS certificates for connections that are accepted from now on. */
   useTls(tls: TlsOptions): void {
     this.#tls.useTls(tls)
+  }
+
+  useApiCertificate(certificate: ServerCertificate): void {
+    this.#tls.useApiCertificate(certificate)
   }
 
   /** Stops listening and closes all connections. */

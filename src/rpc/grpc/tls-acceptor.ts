@@ -5,7 +5,13 @@ import type { Logger } from '../../base/logging.ts'
 import { coverServer } from '../../base/net/fault-boundary.ts'
 import { type Protection, type ProtectionSettings, protectionsOf } from '../protection.ts'
 import { describeTlsError, logTlsFailures, type TlsError } from '../tls/tls-failure.ts'
-import { HANDSHAKE_MS_MAX, listenerTls, type PreSharedKey, type TlsOptions } from './credentials.ts'
+import {
+  HANDSHAKE_MS_MAX,
+  listenerTls,
+  type PreSharedKey,
+  type ServerCertificate,
+  type TlsOptions,
+} from './credentials.ts'
 import { needsRenewal, renewingCasIn } from './expired-peers.ts'
 
 export interface TlsAcceptorOptions extends ProtectionSettings {
@@ -17,10 +23,10 @@ export interface TlsAcceptorOptions extends ProtectionSettings {
 
 /** The first byte that a TLS client sends (RFC 8446, 5.1). HTTP/2 in plain text starts with "PRI". */
 const HANDSHAKE_RECORD = 22
-/** OpenSSL's errors when a server has neither a certificate nor the client's pre-shared key. */
-const NO_KEY = /NO_SUITABLE_SIGNATURE_ALGORITHM|NO_SHARED_(CIPHER|SIGNATURE_ALGORITHMS)/
+/** OpenSSL's errors when a server does not have the client's pre-shared key. */
+const NO_KEY = /NO_SUITABLE_SIGNATURE_ALGORITHM|NO_SHARED_(CIPHER|SIGNATURE_ALGORITHMS)|BINDER_DOES_NOT_VERIFY/
 
-/** Explains a failed handshake on a port without certificates. Nodes routinely abandon attempts around a restart. */
+/** Explains a failed handshake on a port without `rpc.tls`. Nodes routinely abandon attempts around a restart. */
 function describeKeyFailure(error: TlsError): string | null {
   if (error.code === 'ECONNRESET' || error.code === 'EPIPE') return null
   if (!NO_KEY.test(error.code ?? '')) return describeTlsError(error)
@@ -35,6 +41,7 @@ export class TlsAcceptor {
   readonly #serve: (socket: Socket) => void
   /** Without certificates, it is created for the first TLS client. It never listens itself. */
   #server: Server | null
+  #apiCertificate: ServerCertificate | null = null
 
   /** Throws if the certificates cannot be loaded. `serve` receives each connection that is ready for HTTP/2. */
   constructor(options: TlsAcceptorOptions, keys: readonly PreSharedKey[], serve: (socket: Socket) => void) {
@@ -47,7 +54,7 @@ export class TlsAcceptor {
 
   /** Plain text is served only from its first byte on, so that a silent socket does not cost an HTTP/2 session. */
   accept(socket: Socket): void {
-    const isMixed = this.#accepted.length > 1
+    const isMixed = this.#accepted.length > 1 || this.#apiCertificate !== null
     if (!isMixed && this.#accepted[0] !== 'plain') return this.#route(socket, true)
     const timer = setTimeout(() => socket.destroy(), HANDSHAKE_MS_MAX).unref()
     socket.once('close', () => clearTimeout(timer))
@@ -66,6 +73,13 @@ export class TlsAcceptor {
     this.#server = this.#createServer(tls)
   }
 
+  /** Offers the HTTP API's certificate to gRPC clients, which cannot use a pre-shared key. `rpc.tls` takes precedence. */
+  useApiCertificate({ cert, key }: ServerCertificate): void {
+    if (this.#options.tls !== null) return
+    this.#apiCertificate = { cert, key }
+    this.#server = null
+  }
+
   #route(socket: Socket, isTls: boolean): void {
     if (!isTls) return this.#serve(socket)
     this.#server ??= this.#createServer(null)
@@ -74,7 +88,7 @@ export class TlsAcceptor {
 
   #createServer(tls: TlsOptions | null): Server {
     const { secrets, handshakeLog } = this.#options
-    const options = listenerTls(tls, this.#keys)
+    const options = listenerTls(tls, this.#keys, this.#apiCertificate)
     const cas = tls !== null && options.requestCert && secrets.length > 0 ? renewingCasIn(tls.authority) : []
     options.rejectUnauthorized = cas.length === 0
     const server = createServer(options, (socket) => {

@@ -59,7 +59,7 @@ function permissionsOf(username: string): Permissions {
 /** Runs the broker for the tests of the calling file. */
 export function useBroker(): void {
   beforeAll(async () => {
-    broker = await startBroker({ log: { level: 'error' }, plugins: { auth } })
+    broker = await startBroker({ log: { level: 'error' }, api: { insecure: true }, plugins: { auth } })
   })
   afterAll(() => broker.stop())
 }

@@ -222,7 +222,8 @@ test('an embedded node keeps its subscriptions and plugins through a repair', SL
       await fleet.replicated(3)
       await broker.subscribe('t', ({ topic }) => topics.push(topic))
       rmSync(`${data}/store/durable`)
-      const get = async (path: string) => await (await fetch(broker.addresses.api + path)).json()
+      const headers = { authorization: `Bearer ${broker.apiToken}` }
+      const get = async (path: string) => await (await fetch(broker.addresses.api + path, { headers })).json()
       await reaches({ name: 'embedded', get, allOutput: '' }, 'repaired')
       await until('the subscription receives again', async () => {
         // The restarted modules refuse a publish that has waited 4.5 s for their first match lease.

@@ -455,7 +455,11 @@ describe('start-up errors print one line and change nothing', () => {
 
 describe('config and help', () => {
   test('config check, print, schema, example', async () => {
-    expect(await runCli(['config', 'check'])).toEqual({ code: 0, stdout: 'The configuration is valid.\n', stderr: '' })
+    expect(await runCli(['config', 'check'])).toEqual({
+      code: 0,
+      stdout: expect.stringMatching(/^The configuration is valid\.\nnote: mqtt\.listeners\.ws: .*\n$/),
+      stderr: '',
+    })
     const print = await runCli(['config', 'print', '--set', 'api.token=hush'], { env: { FLOCKMQ_LOG_LEVEL: 'warn' } })
     expect(print.stdout).toContain('  level: warn # env\n')
     expect(print.stdout).not.toContain('hush')

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, afterEach, expect, test, vi } from 'vitest'
 import { parseStoredPassword, verifyPassword } from '../../../src/auth/password.ts'
+import { isLoopback } from '../../../src/base/net/loopback.ts'
 import { type InitFlags, init } from '../../../src/cli/init/init.ts'
 import { loadFlags } from '../../../src/cli/load-config.ts'
 import { checkFiles } from '../../../src/node/check-files.ts'
@@ -29,7 +30,7 @@ async function run(directory: string, flags: Partial<InitFlags>): Promise<{ pass
 
 test('writes a valid cluster configuration with TLS, and private secrets', async () => {
   const directory = join(root, `my \${broker} #1`)
-  const flags = { cluster: ['a.example, 10.0.0.2:7000', '::1'], tls: true, tlsName: ['mqtt.example'], user: 'acme/007' }
+  const flags = { cluster: ['a.example, 10.0.0.2:7000', '::1'], tlsName: ['mqtt.example'], user: 'acme/007' }
   const { password, files } = await run(directory, flags)
   const { config, warnings } = loadFlags({ config: join(directory, 'flockmq.yml') })
   expect([...warnings, ...(await checkFiles(config))]).toEqual([])
@@ -50,9 +51,22 @@ test('writes a valid cluster configuration with TLS, and private secrets', async
     expect(secrets.map((file) => statSync(file).mode & 0o777)).toEqual(Array(7).fill(0o600))
 })
 
-test.each([false, true])('a single node gets a cluster secret outside its data directory (TLS: %s)', async (tls) => {
+test.each<[Partial<InitFlags>, string[]]>([
+  [{}, ['tls']],
+  [{ tls: true }, ['tls']],
+  [{ plaintext: true }, ['tcp', 'tls']],
+])('with %j, other machines reach the API by HTTPS, and the listeners %j', async (flags, types) => {
+  const directory = mkdtempSync(join(root, 'exposed-'))
+  await run(directory, flags)
+  const { mqtt, api } = loadFlags({ config: join(directory, 'flockmq.yml') }).config
+  const open = Object.values(mqtt.listeners).filter(({ host }) => !isLoopback(host))
+  expect(open.map(({ type }) => type).sort()).toEqual(types)
+  expect([mqtt.listeners.tcp!.enabled, api.tls.cert]).toEqual([true, join(directory, 'tls-cert.pem')])
+})
+
+test('a single node gets a cluster secret outside its data directory', async () => {
   const directory = mkdtempSync(join(root, 'secret-'))
-  await run(directory, { tls })
+  await run(directory, {})
   const { config } = loadFlags({ config: join(directory, 'flockmq.yml') })
   expect(config.cluster.secret).toEqual([readFileSync(join(directory, 'cluster-secret'), 'utf8').trim()])
   expect(config.node.data).toBe(join(directory, 'data'))
@@ -149,8 +163,7 @@ test.each<[Partial<InitFlags>, RegExp]>([
   [{ cluster: ['a,A:7946'] }, /listed twice/],
   [{ cluster: ['localhost,127.0.0.1'] }, /listed twice/],
   [{ cluster: ['a,mqtt://b'] }, /"mqtt:\/\/b" is not allowed/],
-  [{ tlsName: ['a'] }, /needs --tls/],
-  [{ rsa: true }, /needs --tls/],
+  [{ tlsName: ['mqtt://a'] }, /^--tls-name: /],
   [{ user: 'bad tenant/a' }, /^--user: /],
 ])('rejects %j', async (flags, message) => {
   await expect(run(join(root, 'unused'), flags)).rejects.toThrow(message)

@@ -89,11 +89,9 @@ test('the library refuses to start without the earlier provider, and releases th
 test('neither a reload nor a plain start drops the authentication that init wrote', async () => {
   const options = { cwd: directory }
   const file = join(directory, 'flockmq.yml')
-  const flags = [
-    ...ANY_PORTS,
-    ...['mqtt.listeners.tcp', 'cluster'].flatMap((key) => ['--set', `${key}.host=127.0.0.1`]),
-  ]
+  const flags = [...ANY_PORTS, ...['api', 'cluster'].flatMap((key) => ['--set', `${key}.host=127.0.0.1`])]
   await runCli(['init'], options)
+  writeFileSync(file, readFileSync(file, 'utf8').replace(/^( +)type: tls$/m, '$&\n$1enabled: false'))
   const node = await spawnCli(['start', '-c', 'flockmq.yml', ...flags], options)
   await node.waitFor(/^ready/m)
   writeFileSync(file, readFileSync(file, 'utf8').replace(/tokenFile:.*/, ''))

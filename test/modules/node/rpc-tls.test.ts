@@ -37,7 +37,7 @@ async function startPeer(name: string, issued: Pem, authority: { ca: Pem }) {
   const config = {
     cluster: { name: 'test', secret: [] },
     rpc: { host: '127.0.0.1', port: 0, tls },
-    api: { token: null, tokens: {} },
+    api: { tls: { cert: null } },
     mqtt: { limits: { packetBytesMax: 1_024 } },
   } as unknown as Config
   const log = recordingLogger()

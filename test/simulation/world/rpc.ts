@@ -63,6 +63,7 @@ export function openSimRpc(
     probe: notSimulated,
     refreshCertificates: notSimulated,
     useTls: notSimulated,
+    useApiCertificate: notSimulated,
     setTokens: notSimulated,
     useStoredTokens: notSimulated,
     collect: ignore,

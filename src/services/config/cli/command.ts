@@ -1,4 +1,5 @@
 import type { Result } from '../../../api-client/client.ts'
+import { escapeLines } from '../../../base/text/escape.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
 import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
 import { examples, withConfig, withNode } from '../../../cli/common-options.ts'
@@ -7,7 +8,9 @@ import { inspectFlags, launchOf, loadFlags } from '../../../cli/load-config.ts'
 import { type ShowFlags, show } from '../../../cli/output.ts'
 import { printFailure, printWarnings } from '../../../cli/report-error.ts'
 import { topCommand } from '../../../cli/top-commands.ts'
+import { findAccessNotes } from '../../../config/access-notes.ts'
 import { exampleFile, jsonSchema, printConfig } from '../../../config/index.ts'
+import { TOKEN_FILE } from '../../../node/data-dir/token-file.ts'
 
 type ReloadResult = Result<'POST /config/reload'>
 
@@ -83,7 +86,8 @@ async function configCheck(flags: FlagsOf<typeof addConfig, 'check'>): Promise<n
     printFailure(problems.join('\n'))
     return EXIT.usage
   }
-  process.stdout.write('The configuration is valid.\n')
+  const notes = findAccessNotes(config, TOKEN_FILE).map((note) => `note: ${note}\n`)
+  process.stdout.write(escapeLines(`The configuration is valid.\n${notes.join('')}`))
   return EXIT.ok
 }
 

@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import { isLoopback } from '../../../base/net/loopback.ts'
 import { type ConfigTree, type Conversion, invalidSource } from '../conversion.ts'
@@ -85,6 +86,10 @@ export function convertAccess(
     if (provider.auth === 'none' && isEnabled(listener) && !isLoopback(String(listener.config.host ?? '127.0.0.1'))) {
       conversion.set('plugins.authNone.beyondLoopback', true)
     }
+  }
+  // Without a secret, any local program could join as a node, and so avoid both the logins and the API's token.
+  if (fallback?.auth !== 'none' || listeners.some(({ certificateLogin }) => certificateLogin)) {
+    conversion.set('cluster.secretFile', conversion.addFile('cluster.secret', `${randomBytes(32).toString('hex')}\n`))
   }
   if ([...policies.values()].some(({ acl, dynamicSecurity }) => acl ?? dynamicSecurity)) {
     const subject = global.take('check_retain_source') ?? { ...strictest.subject, name: 'check_retain_source' }

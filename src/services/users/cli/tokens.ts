@@ -1,3 +1,4 @@
+import { makeStdoutPrivate } from '../../../base/io/private-files.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
 import { type Command, type Finish, type FlagsOf, Option } from '../../../cli/commander.ts'
 import { examples, integerFrom, withNode } from '../../../cli/common-options.ts'
@@ -61,6 +62,7 @@ async function listTokens(flags: Flags<'list'>): Promise<number> {
 }
 
 async function createToken(name: string, flags: Flags<'create'>): Promise<number> {
+  makeStdoutPrivate()
   const created = await apiRequest(flags, 'POST /tokens', {
     to: 'create the token',
     scope: flags.tenant,

@@ -33,6 +33,7 @@ beforeAll(async () => {
   const tls = { ...authority.issue('server', '/CN=localhost'), ca: authority.ca.cert, userFromCert: 'cn' } as const
   broker = await startBroker({
     log: { level: 'error' },
+    api: { insecure: true },
     mqtt: {
       limits: { packetBytesMax: 200_000 },
       listeners: {

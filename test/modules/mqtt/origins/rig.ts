@@ -55,6 +55,7 @@ export class Rig {
     const recorder = { name: 'recorder', types: EVENT_TYPES, report: (event: BrokerEvent) => void events.push(event) }
     const broker = await startBroker({
       log: { level: 'error' },
+      api: { insecure: true },
       mqtt: {
         listeners: { http: { type: 'http', port: 0 } },
         sys: { enabled: true, periodSeconds: 1, tenant: SYS_TENANT },

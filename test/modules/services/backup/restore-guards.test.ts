@@ -235,7 +235,12 @@ describe('the first user of a new cluster', () => {
 
   async function withNewCluster(body: () => Promise<void>, options: object = {}): Promise<void> {
     const firstUser = { name: 'admin', passwordHash: generateSecret().passwordHash, backendRole: 'backend' }
-    broker = await startBroker({ ...quiet, ...options, plugins: { auth: 'builtin', authBuiltin: { firstUser } } })
+    broker = await startBroker({
+      ...quiet,
+      ...options,
+      api: { insecure: true },
+      plugins: { auth: 'builtin', authBuiltin: { firstUser } },
+    })
     await body().finally(() => broker.stop())
   }
 

@@ -19,7 +19,14 @@ test('import mosquitto writes a valid configuration into private files, and over
     backup: null,
     next: [expect.stringContaining('start')],
   })
-  const names = ['bridge-cloud.password', 'flockmq.yml', 'import-notes.txt', 'mosquitto.acl', 'users.passwd']
+  const names = [
+    'bridge-cloud.password',
+    'cluster.secret',
+    'flockmq.yml',
+    'import-notes.txt',
+    'mosquitto.acl',
+    'users.passwd',
+  ]
   expect(readdirSync(folder).sort()).toEqual(names)
   expect(names.map((name) => statSync(join(folder, name)).mode & 0o777)).toEqual(names.map(() => 0o600))
   expect(await runCli(args)).toMatchObject({ code: 2, stdout: '', stderr: expect.stringContaining('use --force') })

@@ -11,7 +11,10 @@ import { NodeProcess } from '../../../support/node-process.ts'
 
 const { passwordHash } = generateSecret()
 const data = mkdtempSync(join(tmpdir(), 'flockmq-import-limits-'))
-const node = new NodeProcess(data, { engine: 'memory', set: ['plugins.auth=builtin', 'api.usersPerTenantMax=20000'] })
+const node = new NodeProcess(data, {
+  engine: 'memory',
+  set: ['plugins.auth=builtin', 'api.insecure=true', 'api.usersPerTenantMax=20000'],
+})
 
 beforeAll(async () => {
   await node.start()

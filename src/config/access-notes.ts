@@ -1,0 +1,44 @@
+import { join, resolve } from 'node:path'
+import { servesHttp, usesWebSocket } from '../mqtt/listener/types.ts'
+import { sslPolicyOf } from '../postgres-client/postgres.ts'
+import { usesAuth } from './auth-providers.ts'
+import { generatesToken, requiresGrpcTls, servesLocalPagesOnly } from './authentication-keys.ts'
+import type { Config } from './schema.ts'
+
+/**
+ * Names the protections that follow from a valid configuration without being written in it, and how to change each.
+ * Unlike warnings, they need no action, so only `flockmq config check` prints them.
+ */
+export function findAccessNotes(config: Config, tokenFile: string): string[] {
+  const notes: string[] = []
+  if (generatesToken(config)) {
+    notes.push(
+      `api: requires a token, because clients must log in. The node generates one in "${join(resolve(config.node.data), tokenFile)}", where commands find it. ` +
+        'Send it from other programs, or set api.token, or api.insecure: true for an open API',
+    )
+    if (config.cluster.secret.length === 0 && config.rpc.tls.cert === null && !config.cluster.insecure)
+      notes.push('cluster: any program on this machine can join as a node, which needs no token. Set cluster.secret')
+  }
+  if (requiresGrpcTls(config) && (config.rpc.tls.cert === null || config.rpc.encryption === 'mixed')) {
+    notes.push('rpc: a gRPC client on another host needs TLS to send a token, because api.tls is set')
+  }
+  for (const [name, listener] of Object.entries(config.node.roles.includes('mqtt') ? config.mqtt.listeners : {})) {
+    if (!listener.enabled || !servesLocalPagesOnly(config, listener)) continue
+    const key = `mqtt.listeners.${name}`
+    if (usesWebSocket(listener.type) && listener.origins.length === 0)
+      notes.push(`${key}: needs no login, so it refuses web pages of other machines. List them in ${key}.origins`)
+    if (servesHttp(listener.type) && !listener.origins.includes('*'))
+      notes.push(
+        `${key}: needs no login, so it refuses a Host header with another name than localhost, unless ${key}.origins has it`,
+      )
+  }
+  const databases = Object.entries(config.connectors).map(([name, options]) => [`connectors.${name}`, options] as const)
+  const logins = usesAuth(config, 'postgres') ? [['plugins.authPostgres', config.plugins.authPostgres] as const] : []
+  for (const [key, options] of [...databases, ...logins]) {
+    if (!('url' in options) || sslPolicyOf({ url: String(options.url), tls: options.tls }) !== 'prefer') continue
+    notes.push(
+      `${key}.url: uses TLS if the server offers it, without verifying the server. Set sslmode=require or sslmode=disable to choose`,
+    )
+  }
+  return notes
+}
