@@ -13,6 +13,7 @@ export const RELEASES = [
   'ed383d02',
   'b25156fe',
   '6a84a155',
+  '5243c3a9',
 ] as const
 export type Release = (typeof RELEASES)[number]
 

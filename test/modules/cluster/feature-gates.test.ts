@@ -13,6 +13,7 @@ test.each<[GateRelease, string, number, string]>([
   ['0.5.0', 'ed383d02', 58, '1f339cdd1636'],
   ['0.6.0', 'b25156fe', 62, 'e8f3d297f010'],
   ['0.7.0', '6a84a155', 69, 'af7763535141'],
+  ['0.8.0', '5243c3a9', 70, '4893c182c920'],
 ])('the gates of %s are those of commit %s: a new gate belongs to the next release', (release, _, count, digest) => {
   const gates = gatesOfRelease(release).sort()
   expect(gates).toHaveLength(count)

@@ -290,7 +290,7 @@ describe('the first user of a new cluster', () => {
     await withNewCluster(async () => expect(await configured()).toEqual([]), onDisk)
   })
 
-  test.for(['50485092', 'fa4c17ad', '68417114', 'd8d05977', 'ed383d02', 'b25156fe', '6a84a155'])(
+  test.for(['50485092', 'fa4c17ad', '68417114', 'd8d05977', 'ed383d02', 'b25156fe', '6a84a155', '5243c3a9'])(
     'is deleted by a backup of release %s that lacks it',
     { tags: ['long'] },
     (release) =>
