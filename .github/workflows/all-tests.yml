@@ -54,11 +54,17 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        options: ['--seeds 600 --shrink', '--seeds 10 --real --wait 120']
+        options:
+          - --seeds 600 --shrink
+          - --seeds 10 --real --wait 120
+          - --seeds 20 --with retainedSet
+          - --seeds 20 --with backlog unrelated
+          - --seeds 60 --against 5243c3a9
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+          fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
           node-version: 26

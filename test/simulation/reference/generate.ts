@@ -2,7 +2,8 @@
  * Draws programs and cluster shapes from seeds. Each program uses only a few features, so that their steps meet each
  * other often (swarm testing).
  */
-import { seededRandom } from '../../../src/base/time/clock.ts'
+import { Dice } from './dice.ts'
+import { LOADS, withLoads } from './loads.ts'
 import type { QoS, Settings } from './model/session.ts'
 import type { Program, Step } from './program.ts'
 import type { Shape } from './targets/target.ts'
@@ -34,14 +35,16 @@ const FLOCKMQ = {
   maintenance: 0.15,
 }
 
-export type Feature = keyof typeof PLAIN | keyof typeof FLOCKMQ
-export const FEATURES = Object.keys({ ...PLAIN, ...FLOCKMQ }) as Feature[]
+export type Feature = keyof typeof PLAIN | keyof typeof FLOCKMQ | keyof typeof LOADS
+export const FEATURES = Object.keys({ ...PLAIN, ...FLOCKMQ, ...LOADS }) as Feature[]
 
 export interface Scope {
   /** Leaves out everything that is not plain MQTT. */
   isPlain?: boolean
   /** The features that every program uses. */
   features?: readonly Feature[]
+  /** The share of the other programs that have each load. It is 0 by default, because a load is expensive. */
+  loadShare?: number
 }
 
 /** The first feature mostly brings the second, which gives it work: a limit needs load, and a stop unfinished deliveries. */
@@ -60,19 +63,6 @@ const WILDCARDS = ['t/#', 't/#', 't/+', 't/c/+']
 const OLD_TOPIC = 't/old'
 const CLIENTS = ['a', 'b', 'c', 'd', 'e']
 
-class Dice {
-  readonly #random: ReturnType<typeof seededRandom>
-
-  constructor(...seeds: number[]) {
-    this.#random = seededRandom(seeds.reduce((sum, seed) => Math.imul(sum ^ (sum >>> 15), 0x9e3779b1) + seed, 1) >>> 0)
-  }
-
-  readonly float = (): number => this.#random.float()
-  chance = (share: number): boolean => this.float() < share
-  between = (min: number, max: number): number => min + this.#random.below(max - min + 1)
-  pick = <T>(...choices: T[]): T => choices[this.#random.below(choices.length)]!
-}
-
 export function drawShape(seed: number): Shape {
   const dice = new Dice(seed)
   return {
@@ -85,7 +75,12 @@ export function drawShape(seed: number): Shape {
 }
 
 export function drawProgram(seed: number, index: number, scope: Scope = {}): Program {
-  return new Generator(new Dice(seed, index), scope).program()
+  const { features = [], loadShare = 0 } = scope
+  const dice = new Dice(seed, index, 1)
+  const loads = Object.entries(LOADS).flatMap(([name, load]) =>
+    dice.chance(loadShare) || features.includes(name as Feature) ? load : [],
+  )
+  return withLoads(new Generator(new Dice(seed, index), scope).program(), loads, dice)
 }
 
 class Generator {

@@ -6,12 +6,15 @@ import { Command, InvalidArgumentError, Option } from 'commander'
 import { GATE_RELEASES, type GateRelease, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
 import type { Installation } from '../../compat/installation.ts'
 import { obtainRelease } from '../../compat/release.ts'
+import { INTENDED_CHANGES, PREVIOUS_RELEASE } from './against/intended.ts'
+import { describeRegression, RegressionSearch } from './against/regressions.ts'
 import { FEATURES, type Feature } from './generate.ts'
 import { Comparison, MIXED_RELEASE, mixedVenue } from './mixed.ts'
 import { type Case, parseCase, printCase } from './program.ts'
 import type { Outcome } from './runner.ts'
 import { judge, newReport, type Report, runSeed, shrinkCase, using } from './search.ts'
 import { brokenStatements, excusing } from './statements.ts'
+import { commitVenue } from './targets/commit.ts'
 import { idealVenue } from './targets/ideal.ts'
 import { processVenue } from './targets/processes.ts'
 import { SIMULATED, simulatedVenue } from './targets/simulated.ts'
@@ -30,6 +33,7 @@ interface Given {
   gates?: GateRelease
   mixed?: string | true
   upgraded?: string
+  against?: string
   wait: number
   show?: number
   file?: string
@@ -68,6 +72,12 @@ const given = new Command('model')
       .choices(['0', '1', '2', '3'])
       .implies({ mixed: true }),
   )
+  .addOption(
+    new Option(
+      '--against <commit>',
+      'report what the simulator delivers much later than that of this commit or checkout, or not at all',
+    ).conflicts(['real', 'url', 'ideal', 'mixed', 'shrink']),
+  )
   .option('--wait <seconds>', 'how long --real, --mixed and --url wait for a missing message', integer, 20)
   .addOption(
     new Option('--show <number>', 'print this program of the first seed, and what its clients saw')
@@ -77,7 +87,7 @@ const given = new Command('model')
   .option('--file <path>', 'run the program in this file, and print what its clients saw')
   .option(
     '--tries <count>',
-    'how often --file, --shrink and --mixed run a program that shows no difference',
+    'how often --file, --shrink and --mixed run a program that shows no difference, and --against one that does',
     integer,
     10,
   )
@@ -137,6 +147,40 @@ async function compare(mixed: Venue, release: Installation): Promise<string[]> {
   return worse.map(({ difference }) => difference.kind)
 }
 
+async function compareWithCommit(newer: Venue, commit: string): Promise<string[]> {
+  const intended = commit.startsWith(PREVIOUS_RELEASE) ? INTENDED_CHANGES : []
+  const search = new RegressionSearch({ older: await commitVenue(commit), newer, tries: given.tries, intended })
+  const kinds = await (given.file || given.show ? showRegressions(search, commit) : searchRegressions(search))
+  console.log(`${search.compared} deliveries and responses compared`)
+  for (const [name, count] of Object.entries(search.explained)) console.log(`intended, ${count} times: ${name}`)
+  return kinds
+}
+
+async function searchRegressions(search: RegressionSearch): Promise<string[]> {
+  const kinds: string[] = []
+  for (let seed = given.from; seed < given.from + given.seeds; seed++) {
+    for (const [i, { regressions }] of (await search.runSeed(seed, given.programs)).entries()) {
+      for (const [kind, alike] of Map.groupBy(regressions, (each) => each.kind)) {
+        console.log(`${describeRegression(alike[0]!)}, with ${alike.length - 1} more (--from ${seed} --show ${i + 1})`)
+        kinds.push(kind)
+      }
+    }
+  }
+  return kinds
+}
+
+async function showRegressions(search: RegressionSearch, commit: string): Promise<string[]> {
+  const read = given.file ? parseCase(readFileSync(given.file, 'utf8')) : null
+  const all = await (read
+    ? search.run(read.shape, given.from, [read.program])
+    : search.runSeed(given.from, given.show!))
+  const { older, newer, regressions, ...last } = all.at(-1)!
+  console.log(`${printCase(last)}\n`)
+  console.log(`${commit}:\n${printHistory(older.history)}\n\nthis build:\n${printHistory(newer.history)}\n`)
+  for (const regression of regressions) console.log(describeRegression(regression))
+  return regressions.map(({ kind }) => kind)
+}
+
 /** The seed's earlier programs run too, so that the simulator repeats the run exactly. */
 async function show(venue: Venue, index: number): Promise<string[]> {
   const last = await runSeed(venue, given.from, index, newReport())
@@ -187,7 +231,8 @@ try {
   const release = given.mixed === undefined ? undefined : obtainMixedRelease()
   const venue = { ...(await chooseVenue(release)), features: given.with ?? [] }
   const runSeeds = () => (release ? compare(venue, release) : search(venue))
-  const kinds = await (given.file ? replay(venue, given.file) : given.show ? show(venue, given.show) : runSeeds())
+  const runModel = () => (given.file ? replay(venue, given.file) : given.show ? show(venue, given.show) : runSeeds())
+  const kinds = await (given.against ? compareWithCommit(venue, given.against) : runModel())
   process.exit(kinds.length === 0 ? 0 : 1)
 } catch (error) {
   console.error(`error: ${(error as Error).message}`)

@@ -67,7 +67,7 @@ function finishesByMs(run: Run, sentMs: number, pauses: Interval[], tasks: Task[
 }
 
 /** The times at which a client takes no messages of this QoS. */
-function absencesOf(run: Run, { connections }: Subscriber, qos: number): Interval[] {
+export function absencesOf(run: Run, { connections }: Subscriber, qos: number): Interval[] {
   return connections.flatMap((connection) => [
     ...connection.stalls.filter(({ of }) => of === 'reads' || qos > 0),
     {
