@@ -1,5 +1,6 @@
 /** Names the keys that turn authentication on, and decides whether a configuration has merely left one of them out. */
 import { isLoopback } from '../base/net/loopback.ts'
+import { listenerProviders } from './auth-providers.ts'
 import type { LoadedConfig } from './loaded-config.ts'
 import type { Config, ListenerConfig } from './schema.ts'
 
@@ -45,11 +46,10 @@ export function requiresGrpcTls({ api, rpc }: Config): boolean {
 
 /** Whether only its loopback address protects a listener, because it accepts clients without a login. */
 export function servesLocalPagesOnly({ plugins }: Config, { auth, authFile, host, tls }: ListenerConfig): boolean {
-  const provider = auth ?? plugins.auth
+  const providers = listenerProviders({ auth }, plugins)
   const { guests } = authFile.path === null ? plugins.authFile : authFile
-  return (
-    isLoopback(host) && !tls.requireClientCert && (provider === 'none' || (provider === 'file' && guests !== 'none'))
-  )
+  const isOpen = providers.includes('none') || (providers.includes('file') && guests !== 'none')
+  return isOpen && isLoopback(host) && !tls.requireClientCert
 }
 
 /** Returns those of the `earlier` keys that the configuration has neither kept, replaced nor turned off explicitly. */
