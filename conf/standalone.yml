@@ -1,6 +1,6 @@
 # FlockMQ, single node. The commented keys show their defaults: uncomment a line to change it.
 # `flockmq config example` prints every key. Validate your copy with `flockmq config check -c FILE`.
-# For a broker that other machines connect to, `flockmq init --tls` writes a configuration with TLS and users.
+# For a broker that other machines connect to, `flockmq init` writes a configuration with TLS and users.
 #
 # Values may refer to the environment: ${NAME} or ${NAME:-default}.
 # The environment (FLOCKMQ_API_PORT=8091) overrides this file, and --set api.port=8091 overrides both.

@@ -1,4 +1,4 @@
-# Three nodes behind HAProxy on one machine. They run the files that `flockmq init --tls` has written into the volume
+# Three nodes behind HAProxy on one machine. They run the files that `flockmq init` has written into the volume
 # flockmq-config. docs/docker.md has the steps, and the variables that you can set in a file named .env.
 name: flockmq-cluster
 

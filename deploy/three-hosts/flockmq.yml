@@ -1,4 +1,4 @@
-# Do not use this file for a new cluster. `flockmq init --tls` and `flockmq invite` write each host's configuration, with
+# Do not use this file for a new cluster. `flockmq init` and `flockmq invite` write each host's configuration, with
 # TLS, stored users and roles: see docs/deployment.md#three-hosts and add-host.sh.
 #
 # This is /etc/flockmq/flockmq.yml of the clusters that were installed with a users file, as releases up to 0.5.0 described.

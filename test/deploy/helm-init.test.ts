@@ -1,4 +1,4 @@
-/** Compares the chart and the manifests in deploy/kubernetes/tls with what `flockmq init --tls` writes. */
+/** Compares the chart and the manifests in deploy/kubernetes/tls with what `flockmq init` writes. */
 import { dirname } from 'node:path'
 import { afterAll, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
@@ -112,7 +112,7 @@ describe.skipIf(!hasHelm && !process.env.CI)('the chart with the files of init (
       [{ init: { secretName: 'mine' } }, 'Set both'],
       [{ init: { config: init.config } }, 'Set both'],
       [{ init: { ...init, config: 'broker/flockmq.yml' } }, 'Pass it with --set-file'],
-      [{ init: { ...init, config: 'plugins: { auth: builtin }' } }, 'from `flockmq init --tls`'],
+      [{ init: { ...init, config: 'plugins: { auth: builtin }' } }, 'from `flockmq init`'],
       [{ init, auth: { users: 'users: []' } }, 'cannot be combined with init'],
       [{ init, auth: { existingSecret: 'mine' } }, 'cannot be combined with init'],
     ] as const)

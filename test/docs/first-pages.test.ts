@@ -66,7 +66,7 @@ test('the concepts page follows one message', LONG, () => runPage(sectionsOf('co
 
 test('the deployment page connects a device', LONG, async () => {
   const terminal = await Terminal.open({ ports: TLS_PORT, env: { FLOCKMQ_CONFIG: 'flockmq.yml' } })
-  await terminal.run('flockmq init --tls; flockmq start --daemon')
+  await terminal.run('flockmq init; flockmq start --daemon')
   await terminal.runPage(sectionsOf('deployment', 'Connect a device').replaceAll('/etc/flockmq/', ''))
 })
 

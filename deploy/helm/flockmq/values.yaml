@@ -27,7 +27,7 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The files of `flockmq init --tls`, which give the cluster TLS, stored users and roles. Set both for a new installation.
+# The files of `flockmq init`, which give the cluster TLS, stored users and roles. Set both for a new installation.
 init:
   # A Secret with the files api-token, cluster-secret, tls-cert.pem, tls-key.pem and, for renewals, tls-ca-key.pem.
   secretName: ""

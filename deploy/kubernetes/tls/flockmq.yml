@@ -1,4 +1,4 @@
-# Three nodes that run the files of `flockmq init --tls`. First create the Secrets `flockmq-init` and `flockmq-config` from
+# Three nodes that run the files of `flockmq init`. First create the Secrets `flockmq-init` and `flockmq-config` from
 # those files: see docs/kubernetes.md.
 apiVersion: v1
 kind: ConfigMap

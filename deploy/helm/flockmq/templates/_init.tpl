@@ -1,9 +1,9 @@
-{{/* The Secret with the files of `flockmq init --tls`. Empty for a release without them. */}}
+{{/* The Secret with the files of `flockmq init`. Empty for a release without them. */}}
 {{- define "flockmq.initSecret" -}}
 {{- (.Values.init).secretName | default "" -}}
 {{- end -}}
 
-{{/* The configuration that `flockmq init --tls` wrote, without the keys that describe the machine it ran on. */}}
+{{/* The configuration that `flockmq init` wrote, without the keys that describe the machine it ran on. */}}
 {{- define "flockmq.initConfig" -}}
 {{- $text := (.Values.init).config -}}
 {{- if ne (empty $text) (empty (include "flockmq.initSecret" .)) -}}
@@ -15,7 +15,7 @@
 {{- end -}}
 {{- $config := fromYaml $text -}}
 {{- if not (and ($config.plugins).auth (($config.api).tls).cert) -}}
-{{- fail "init.config must be the text of a flockmq.yml from `flockmq init --tls`, with plugins.auth and api.tls. Pass it with --set-file" -}}
+{{- fail "init.config must be the text of a flockmq.yml from `flockmq init`, with plugins.auth and api.tls. Pass it with --set-file" -}}
 {{- end -}}
 {{- range $section, $keys := dict "node" (list "name" "data" "zone") "cluster" (list "advertise") "rpc" (list "host") -}}
 {{- range $keys }}{{ $_ := unset (get $config $section | default dict) . }}{{ end -}}
