@@ -9,6 +9,9 @@ import {
   bearerTokenOf,
   checkRole,
   type Grant,
+  isProviderToken,
+  type Login,
+  type ProviderTokens,
   type StoredTokens,
   storedTokenOf,
 } from '../rpc/access/api-access.ts'
@@ -31,6 +34,7 @@ export interface RequestCredentials {
 export class ApiAuthenticator {
   #tokens: TokenTable
   readonly #stored: StoredTokens | undefined
+  readonly #provider: ProviderTokens | undefined
   readonly #throttle: AuthThrottle
   readonly #log: Logger
   /**
@@ -40,7 +44,14 @@ export class ApiAuthenticator {
   readonly #rechecks = new Set<() => void>()
 
   /** With no tokens, every caller is an admin. The configuration allows that only on a loopback address. */
-  constructor(tokens: readonly ApiToken[], clock: Clock, log: Logger, stored?: StoredTokens) {
+  constructor(
+    tokens: readonly ApiToken[],
+    clock: Clock,
+    log: Logger,
+    stored?: StoredTokens,
+    provider?: ProviderTokens,
+  ) {
+    this.#provider = provider
     this.#stored = stored
     this.#tokens = new TokenTable(tokens)
     this.#throttle = new AuthThrottle(clock)
@@ -53,8 +64,20 @@ export class ApiAuthenticator {
     for (const recheck of this.#rechecks) recheck()
   }
 
-  /** Returns the API caller that the request's bearer token identifies, or throws if authentication fails. */
-  identify({ address, authorization, host, origin }: RequestCredentials): ApiCaller {
+  /** Returns who the request's bearer token identifies, or throws. Only a token of the OpenID provider needs a promise. */
+  authenticate(credentials: RequestCredentials): Login | Promise<Login> {
+    const given = bearerTokenOf(credentials.authorization)
+    if (this.#provider && given !== null && isProviderToken(given) && this.#tokens.find(given) === null) {
+      return this.#provider.verify(given).then((login) => {
+        if (typeof login === 'string') throw new HttpError('TOKEN_NEEDED', `Invalid token: ${login}`)
+        return login
+      })
+    }
+    const caller = this.#identify(credentials)
+    return { caller, grant: this.#grantOf(credentials.authorization, caller) }
+  }
+
+  #identify({ address, authorization, host, origin }: RequestCredentials): ApiCaller {
     const stored = storedTokenOf(authorization)
     if (this.#tokens.isEmpty && stored === null) return anonymousCaller(host, origin)
     const given = bearerTokenOf(authorization)
@@ -82,8 +105,7 @@ export class ApiAuthenticator {
     )
   }
 
-  /** Returns the grant of a request that `identify` has just accepted. */
-  grantOf(authorization: string | undefined, caller: ApiCaller): Grant {
+  #grantOf(authorization: string | undefined, caller: ApiCaller): Grant {
     const secret = storedTokenOf(authorization)
     const stored = this.#stored
     if (secret !== null && stored && this.#tokens.find(secret) === null) {

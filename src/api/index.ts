@@ -1,6 +1,7 @@
 import type { AddressInfo } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import type { FastifyInstance } from 'fastify'
+import type { OidcLogins } from '../auth/oidc/contract.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSource } from '../base/metrics.ts'
@@ -23,6 +24,7 @@ import { Downloads } from './downloads.ts'
 import { openApi } from './openapi.ts'
 import type { ApiRoute } from './routes.ts'
 import { addRoutes, createServer, guarded, type TlsFiles } from './server.ts'
+import { addSignIn } from './sign-in.ts'
 import { Streams } from './sse.ts'
 import { openTls } from './tls.ts'
 import { loadCompilers } from './validation.ts'
@@ -42,6 +44,8 @@ export interface ApiOptions {
   tokens: readonly ApiToken[]
   /** The tokens that are stored in the cluster. Default: none. */
   storedTokens?: StoredTokens
+  /** The sign-in and the tokens of an OpenID provider. Default: none. */
+  oidc?: OidcLogins | undefined
   /** The states of tenants. By default, all are active. */
   tenants?: TenantCheck
   /** Paths of the PEM files with the HTTPS certificate and key. If both are null, the server speaks plain HTTP. */
@@ -99,7 +103,7 @@ export async function startApi(options: ApiOptions): Promise<Api> {
   const delay = new EventLoopDelay()
   const streams = new Streams(clock, options.memory)
   const tls = await openTls(options)
-  const authenticator = new ApiAuthenticator(tokens, clock, log, options.storedTokens)
+  const authenticator = new ApiAuthenticator(tokens, clock, log, options.storedTokens, options.oidc)
   let configured = tokens
   const server = createServer(authenticator, tls?.credentials ?? null, options)
   const exposition = new Exposition(new MetricReader([delay, streams, ...options.metrics], log, options.scheduler))
@@ -110,6 +114,7 @@ export async function startApi(options: ApiOptions): Promise<Api> {
     addRoutes(server, options.routes, { streams, downloads: new Downloads(log), audit: options.audit })
     addDocs(server, options.routes)
     addConsole(server, options.routes)
+    addSignIn(server, options.oidc, options.audit)
   }
   try {
     await server.listen({ host, port, exclusive: true })

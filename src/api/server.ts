@@ -6,6 +6,7 @@ import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
 import { coverServer, endIfInvariant } from '../base/net/fault-boundary.ts'
 import { PIPELINE_OPTIONS } from '../base/net/http-pipelining.ts'
+import { isPromise } from '../base/scheduling/is-promise.ts'
 import type { Scheduler } from '../base/scheduling/scheduler.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { TenantCheck } from '../rpc/access/api-access.ts'
@@ -101,14 +102,17 @@ export function createServer(
     const { guard } = request.routeOptions.config as { guard?: Guard }
     if (guard === 'anybody') return
     const { authorization, host, origin } = request.headers
-    const caller = callers.identify({ address: request.ip, authorization, host, origin })
+    const found = callers.authenticate({ address: request.ip, authorization, host, origin })
+    const login = isPromise(found) ? await found : found
+    checkConnected(request)
+    const { caller } = login
     request.setDecorator<ApiCaller>('caller', caller)
     takeParamsFromQuery(request)
     if (guard !== undefined) checkAllowed(caller, guard, request.params as ApiRequest['params'])
     const { tenant } = request.params as ApiRequest['params']
     const holder = holderOf(caller, tenant)
     connections.charge(request.socket, holder, reply.raw)
-    let grant = callers.grantOf(authorization, caller)
+    let { grant } = login
     if (tenants !== undefined) {
       const changed = tenant !== undefined && guard && changesTenant(guard, request.method) ? tenant : null
       const catchingUp = caller.tenant === null && changed === null ? null : tenants.catchUp()

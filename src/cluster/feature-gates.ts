@@ -141,6 +141,8 @@ export const FEATURE_GATES = {
   'space-ceiling': '0.9.0',
   /** Adds the records of a group's evicted members, and extensions to the commands `join` and `member-decline`. */
   'offline-members': '0.9.0',
+  /** Adds the records of the console's sessions to the table `markers`. */
+  'console-sessions': '0.9.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

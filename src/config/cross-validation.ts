@@ -1,6 +1,7 @@
 import { isIP } from 'node:net'
 import { checkFirstUser } from '../auth/builtin/first-user.ts'
 import { checkJwtOptions } from '../auth/jwt/options.ts'
+import { checkOidcOptions } from '../auth/oidc/options.ts'
 import { checkPostgresOptions } from '../auth/postgres/options.ts'
 import { checkProviderList, providerNames } from '../auth/provider-names.ts'
 import { isLoopback } from '../base/net/loopback.ts'
@@ -169,6 +170,10 @@ function checkApi({ api }: Config): string[] {
     if (tenant === null || isTenantName(tenant)) continue
     problems.push(`${key}.tenant: "${tenant}" is not allowed; must be ${TENANT_NAME}`)
   }
+  problems.push(...checkOidcOptions(api.oidc))
+  if (api.oidc.issuer !== null && api.token === null && Object.keys(api.tokens).length === 0) {
+    problems.push('api.token: is required with api.oidc, to keep others out and to get in while the provider is down')
+  }
   if ((api.tls.cert === null) !== (api.tls.key === null)) {
     problems.push('api.tls: set both cert and key (PEM files), or neither')
   }
@@ -316,7 +321,7 @@ function checkExposure(config: Config, listeners: [string, ListenerConfig][]): s
 /** Returns the URLs that the node sends HTTP requests to, by configuration key. An unset URL is null. */
 export function outgoingUrls(config: Config): Map<string, string | null> {
   const { plugins, metrics } = config
-  const urls = new Map([['metrics.influx.url', metrics.influx.url]])
+  const urls = new Map([['metrics.influx.url', metrics.influx.url]]).set('api.oidc.issuer', config.api.oidc.issuer)
   if (usesAuth(config, 'jwt')) urls.set('plugins.authJwt.jwks', plugins.authJwt.jwks)
   if (usesAuth(config, 'http')) {
     urls.set('plugins.authHttp.url', plugins.authHttp.url).set('plugins.authHttp.checkUrl', plugins.authHttp.checkUrl)

@@ -1,4 +1,5 @@
 import { API_ROLES } from '../api/routes.ts'
+import { OIDC_OPTIONS } from '../auth/oidc/options.ts'
 import type { OptionTable } from '../base/options/option.ts'
 
 /** Options of the HTTP API. */
@@ -39,6 +40,12 @@ export const API_OPTIONS = {
         sentence: 'Restricts the token to this tenant.',
       },
     },
+  },
+  oidc: {
+    type: 'group',
+    equalOn: ['api'],
+    sentence: 'Lets people sign in to the console with OpenID Connect, and programs call the API with access tokens.',
+    options: OIDC_OPTIONS,
   },
   insecure: {
     type: 'boolean',

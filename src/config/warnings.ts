@@ -70,7 +70,7 @@ function under(prefix: string, ...names: string[]): string[] {
   return names.map((name) => `${prefix}.${name}`)
 }
 
-function unusedOfNode({ node, store, cluster, rpc, mqtt, metrics }: Config): Unused[] {
+function unusedOfNode({ api, node, store, cluster, rpc, mqtt, metrics }: Config): Unused[] {
   const unused: Unused[] = []
   if (!node.roles.includes('mqtt')) {
     unused.push([under('mqtt', 'listeners', 'flapping'), 'because node.roles does not include mqtt'])
@@ -79,6 +79,7 @@ function unusedOfNode({ node, store, cluster, rpc, mqtt, metrics }: Config): Unu
     unused.push([['mqtt.limits.tlsProcessesMax'], 'since 0.6.0; node.workers spreads TLS handshakes over cores'])
   }
   if (!mqtt.sys.enabled) unused.push([['mqtt.sys'], 'without mqtt.sys.enabled: true'])
+  if (api.oidc.issuer === null) unused.push([['api.oidc'], 'without api.oidc.issuer'])
   if (metrics.influx.url === null) unused.push([['metrics.influx'], 'without metrics.influx.url'])
   if (store.engine === 'lmdb' || store.engine === 'memory') {
     unused.push([

@@ -1,5 +1,6 @@
 import { type Api, type ApiRoute, startApi } from '../api/index.ts'
 import { withGateChecks, withNodeNamesInErrors } from '../api/route-wrappers.ts'
+import type { OidcLogins } from '../auth/oidc/contract.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { civilClock } from '../base/time/civil-time.ts'
 import type { HealthReason } from '../cluster/health.ts'
@@ -18,6 +19,7 @@ import type { Repair } from './repair/repair.ts'
 import type { TrustDigests } from './trust/trust-digests.ts'
 import type { NodeAdmin } from './wiring/admin.ts'
 import { startCertificates } from './wiring/certificates.ts'
+import { startOidc } from './wiring/oidc.ts'
 import { createReloader } from './wiring/reload.ts'
 import { startMetrics } from './wiring/telemetry.ts'
 import { startTrustDigests } from './wiring/trust.ts'
@@ -47,6 +49,7 @@ export class Endpoints implements EndpointsPort<ServedNode> {
     const isWorker = node.context.worker !== undefined
     const certificates = await startCertificates(node, connectors)
     this.#certificates = certificates
+    const oidc = isWorker ? undefined : await startOidc(node)
     node.workers?.start()
     const metrics = this.#metricSources()
     const api = () => starting
@@ -56,7 +59,9 @@ export class Endpoints implements EndpointsPort<ServedNode> {
     const { engine } = node.ports.disk
     const doctor = startDoctor(node, { ...admin, certificates, reloader, listening, usage, engine, metrics, api })
     const routes = wireRoutes({ ...node, ...admin, reloader, monitor, doctor })
-    const starting: Promise<Api | null> = isWorker ? Promise.resolve(null) : this.#startHttp(admin, routes, metrics)
+    const starting: Promise<Api | null> = isWorker
+      ? Promise.resolve(null)
+      : this.#startHttp(admin, routes, metrics, oidc)
     this.#api = await starting
     return {
       listeners: this.#listeners(),
@@ -113,7 +118,7 @@ export class Endpoints implements EndpointsPort<ServedNode> {
   }
 
   /** Starts collecting node-level metrics, adds their source to `metrics`, and then starts the HTTP server. */
-  #startHttp({ health }: NodeAdmin, routes: ApiRoute[], metrics: MetricSource[]): Promise<Api> {
+  #startHttp({ health }: NodeAdmin, routes: ApiRoute[], metrics: MetricSource[], oidc?: OidcLogins): Promise<Api> {
     const { config, context, cluster, ranges, services, audit, ports, clock, log, clientsLog } = this.#node
     metrics.push(startMetrics({ ...this.#node, health, sources: [...metrics] }))
     const checked = withGateChecks(routes, ranges.metaSettings)
@@ -128,6 +133,7 @@ export class Endpoints implements EndpointsPort<ServedNode> {
       filesMax: ports.resources.filesMax,
       memory: cluster.callerMemory,
       storedTokens: new Tokens(ranges.records, civilClock(clock)),
+      oidc,
       tenants: services.parts.states,
       clock: clock.system,
       scheduler: services.parts.scheduler,

@@ -74,7 +74,8 @@ export function acceptedTokens(config: Config, { dataPath, log }: Pick<NodeConte
   return [{ name: `data/${TOKEN_FILE}`, token, role: 'admin', tenant: null }]
 }
 
-/** Keeps the configured API tokens and cluster secrets out of this process's log and events. */
+/** Keeps the configured API tokens, cluster secrets and OpenID client secret out of this process's log and events. */
 export function maskConfiguredSecrets(config: Pick<Config, 'api' | 'cluster'>): void {
-  maskSecrets([...apiTokens(config).map(({ token }) => token), ...config.cluster.secret])
+  const { clientSecret } = config.api.oidc
+  maskSecrets([...apiTokens(config).map(({ token }) => token), ...config.cluster.secret, clientSecret ?? ''])
 }

@@ -17,6 +17,7 @@ export function outsideSources({ config, plugins }: Pick<NodeParts, 'config' | '
   for (const [name, token] of Object.entries(config.api.tokens)) {
     if (token.tenant === tenant) sentences.push(`A configuration file defines the API token "${name}".`)
   }
+  if (config.api.oidc.tenantClaim !== null) sentences.push("The OpenID provider can admit the tenant's people again.")
   if (config.plugins.settings) sentences.push('The settings plugin can supply settings for the tenant.')
   if (tenant === DEFAULT_TENANT)
     sentences.push('Clients that name no tenant still belong to "default", and the settings for all tenants stay.')

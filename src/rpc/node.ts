@@ -2,7 +2,7 @@ import { performance } from 'node:perf_hooks'
 import type { Logger } from '../base/logging.ts'
 import { sleep } from '../base/time/clock.ts'
 import type { NodeId } from '../model/ids.ts'
-import type { ApiToken, StoredTokens, TenantCheck } from './access/api-access.ts'
+import type { ApiToken, ProviderTokens, StoredTokens, TenantCheck } from './access/api-access.ts'
 import type { AuditSink } from './access/audit.ts'
 import { CallerMemory } from './access/caller-memory.ts'
 import type { Peers } from './contract.ts'
@@ -74,6 +74,8 @@ export interface Rpc {
    * Makes the gRPC services accept the API tokens that are stored in the cluster, in addition to the configured ones.
    */
   useStoredTokens(tokens: StoredTokens): void
+  /** Makes the gRPC services accept the tokens of an OpenID provider. */
+  useProviderTokens(tokens: ProviderTokens): void
   /** Makes the gRPC services check the states of tenants. */
   useTenants(tenants: TenantCheck): void
   /** Reports operators' calls to the audit log. */
@@ -171,6 +173,9 @@ export async function startRpc(options: RpcOptions): Promise<Rpc> {
     setTokens: (renewed) => callers.setTokens(renewed),
     useStoredTokens(stored) {
       callers.storedTokens = stored
+    },
+    useProviderTokens(tokens) {
+      callers.providerTokens = tokens
     },
     useTenants(tenants) {
       gateway.tenants = tenants

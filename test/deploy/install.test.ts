@@ -116,6 +116,7 @@ describe('the tarball, installed globally', () => {
       'ws',
       'fastify',
       'jose',
+      'oauth4webapi',
       '@grpc/grpc-js',
       'protobufjs',
       'mqtt-packet',

@@ -104,6 +104,7 @@ export const SIMULATIONS: readonly string[] = [
   'modules/api/fairness',
   'modules/auth/acl-contract',
   'modules/auth/file',
+  'modules/auth/oidc',
   'modules/auth/postgres',
   'modules/cli/completion',
   'modules/cli/remote',

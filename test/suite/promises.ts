@@ -149,6 +149,8 @@ export const FEATURES: Tests = {
     'modules/auth/builtin-cluster',
     'modules/auth/jwt',
     'modules/auth/postgres',
+    'modules/auth/oidc',
+    'modules/console/oidc',
     'modules/services/bans/cluster',
     'modules/services/certificates/revocations',
     'modules/auth/client-certificates',

@@ -27,8 +27,13 @@ export const reachable = new Store(true)
 /** The most recent error with which the server rejected the console's API token, or null. */
 export const rejection = new Store<ApiError | null>(null)
 
+/** Removes the token from the tab's storage. The page keeps using it until it is reloaded. */
+export function forgetToken(): void {
+  sessionStorage.removeItem(TOKEN_KEY)
+}
+
 export function setToken(value: string | null): void {
-  if (value === null) sessionStorage.removeItem(TOKEN_KEY)
+  if (value === null) forgetToken()
   else sessionStorage.setItem(TOKEN_KEY, value)
   token.set(value)
 }
@@ -83,7 +88,7 @@ export async function send(name: Operation, input: object = {}, signal?: AbortSi
   throw error
 }
 
-async function errorOf(response: Response): Promise<ApiError> {
+export async function errorOf(response: Response): Promise<ApiError> {
   const { status } = response
   const problem = (await response.json().catch(() => null)) as { code?: unknown; detail?: unknown } | null
   if (typeof problem?.code === 'string') return new ApiError(problem.code, status, String(problem.detail), problem)
@@ -96,7 +101,7 @@ async function errorOf(response: Response): Promise<ApiError> {
   )
 }
 
-function unreachable(): ApiError {
+export function unreachable(): ApiError {
   reachable.set(false)
   return new ApiError(
     'UNREACHABLE',

@@ -1,7 +1,8 @@
 import type { VNode } from 'preact'
 import { useEffect } from 'preact/hooks'
-import { rejection, setToken, token } from '../api/client.ts'
+import { rejection, token } from '../api/client.ts'
 import { caller, usePoll } from '../api/index.ts'
+import { isSession, signOut } from '../api/sign-in.ts'
 import { useStore } from '../store.ts'
 import { Button, Loaded, Text } from '../ui/index.ts'
 import { Frame } from './frame.tsx'
@@ -17,7 +18,7 @@ export function App(): VNode {
   const rejected = useStore(rejection)
   const current = useStore(token)
   if (rejected === null) return <SignedIn key={current} />
-  return <SignIn reason={current === null ? null : rejected.message} />
+  return <SignIn reason={current === null ? null : rejected.message} hadSession={isSession(current)} />
 }
 
 function SignedIn(): VNode {
@@ -54,10 +55,4 @@ function TenantInactive({ message }: { message: string }): VNode {
       </div>
     </main>
   )
-}
-
-/** Signs out and reloads the page, so that none of the signed-out user's data stays in the browser's memory. */
-function signOut(): void {
-  setToken(null)
-  location.reload()
 }

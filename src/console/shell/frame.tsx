@@ -12,7 +12,7 @@ import { theme, toggleTheme } from './theme.ts'
 interface FrameProps {
   caller: Caller
   /** Signs the user out. Null if the node requires no API token. */
-  onSignOut: (() => void) | null
+  onSignOut: (() => unknown) | null
 }
 
 /** The sidebar, the top bar and the current screen. */

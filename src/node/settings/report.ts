@@ -67,7 +67,8 @@ export function isListenerAuth(key: string): boolean {
 
 /** Gives each enabled listener its effective authentication, and omits the tenants and the sections without effect. */
 function inEffect(config: Config): Values {
-  const { mqtt, plugins } = config
+  const { api, mqtt, plugins } = config
+  const oidc = api.oidc.issuer === null ? { issuer: null } : api.oidc
   const listeners = Object.entries(mqtt.listeners).flatMap(([name, listener]) => {
     const auth = listener.auth ?? plugins.auth
     const files = listener.authFile.path === null ? plugins.authFile : listener.authFile
@@ -78,7 +79,13 @@ function inEffect(config: Config): Values {
   const used: Record<string, unknown> = { ...plugins }
   for (const [section, provider] of Object.entries(PROVIDER_SECTIONS))
     if (!usesAuth(config, provider)) used[section] = undefined
-  return { ...config, mqtt: { ...mqtt, listeners: Object.fromEntries(listeners) }, plugins: used, tenants: {} }
+  return {
+    ...config,
+    api: { ...api, oidc },
+    mqtt: { ...mqtt, listeners: Object.fromEntries(listeners) },
+    plugins: used,
+    tenants: {},
+  }
 }
 
 /**

@@ -70,6 +70,30 @@ export function storedTokenOf(authorization: string | undefined): string | null 
   return token?.startsWith(STORED_TOKEN_PREFIX) ? token : null
 }
 
+/** The prefix of the token of a console session. It is masked like a stored token. */
+export const SESSION_TOKEN_PREFIX = `${STORED_TOKEN_PREFIX}session_`
+const PROVIDER_TOKEN = new RegExp(`^(?:${SESSION_TOKEN_PREFIX}[\\w-]{43,}|[\\w-]{16,}\\.[\\w-]{16,}\\.[\\w-]{43,})$`)
+
+/** An authenticated caller, with the access that its token gives. */
+export interface Login {
+  caller: ApiCaller
+  grant: Grant
+}
+
+/** The tokens that rest on an OpenID provider: its access tokens, and the console's sessions. */
+export interface ProviderTokens {
+  /**
+   * Returns the login, or the reason why the token is invalid. Throws NOT_AUTHORIZED if a valid token gives no role, and a
+   * temporary error if it cannot be checked now.
+   */
+  verify(token: string): Promise<Login | string>
+}
+
+/** Whether a token has the form of a signed JWT or of a console session. Neither can be guessed. */
+export function isProviderToken(token: string): boolean {
+  return PROVIDER_TOKEN.test(token)
+}
+
 /** The identity that every request gets when no authentication is configured. */
 export const ANONYMOUS: ApiCaller = { name: 'anybody', role: 'admin', tenant: null }
 

@@ -9,6 +9,10 @@ import {
   type ApiCaller,
   type ApiToken,
   bearerTokenOf,
+  type Grant,
+  isProviderToken,
+  type Login,
+  type ProviderTokens,
   type StoredTokens,
   storedTokenOf,
 } from '../access/api-access.ts'
@@ -41,6 +45,10 @@ export class CallAuthenticator {
    * storage.
    */
   storedTokens: StoredTokens | null = null
+  /** Is set before `storedTokens`, if the node has an OpenID provider. */
+  providerTokens: ProviderTokens | null = null
+  /** The outcomes of {@link verify}, by the metadata of their calls. */
+  readonly #verified = new WeakMap<IncomingHttpHeaders, Login | Error>()
   readonly #throttle: AuthThrottle
   /** The identity of a caller who sends no token, or null if a token is required. */
   #withoutToken: ApiCaller | null = null
@@ -70,6 +78,26 @@ export class CallAuthenticator {
     if (requiresCertificate && secrets.length === 0) this.#withoutToken = CERTIFICATE_HOLDER
     else this.#withoutToken = this.#tokens.isEmpty && isLoopback(host) ? ANONYMOUS : null
     for (const recheck of this.#rechecks) recheck()
+  }
+
+  /** Checks a token of the OpenID provider, before {@link identify}. Returns null for any other call. Never rejects. */
+  verify(headers: IncomingHttpHeaders): Promise<unknown> | null {
+    if (this.providerTokens === null || headers[NODE_AUTH.node] !== undefined) return null
+    const given = bearerTokenOf(headers.authorization)
+    if (given === null || !isProviderToken(given) || this.#tokens.find(given) !== null) return null
+    return this.providerTokens
+      .verify(given)
+      .then(
+        (login) => (typeof login === 'string' ? new Refusal(status.UNAUTHENTICATED, `Invalid token: ${login}`) : login),
+        (error: Error) => error,
+      )
+      .then((outcome) => this.#verified.set(headers, outcome))
+  }
+
+  /** Returns the grant of a call that {@link verify} has accepted. */
+  verifiedGrant(headers: IncomingHttpHeaders): Grant | undefined {
+    const login = this.#verified.get(headers)
+    return login instanceof Error ? undefined : login?.grant
   }
 
   /**
@@ -119,13 +147,17 @@ export class CallAuthenticator {
     }
   }
 
-  #operator(socket: Socket & { encrypted?: boolean }, { authorization }: IncomingHttpHeaders): ApiCaller {
+  #operator(socket: Socket & { encrypted?: boolean }, headers: IncomingHttpHeaders): ApiCaller {
+    const { authorization } = headers
     const address = socket.remoteAddress ?? ''
     if (this.#options.tokensNeedTls && authorization !== undefined && !socket.encrypted && !isLoopback(address)) {
       const advice =
         "connect with TLS and the CA of the node's certificate, and replace the token if the network is not trusted"
       throw new Refusal(status.UNAUTHENTICATED, `A token from another host needs TLS: ${advice}`)
     }
+    const login = this.#verified.get(headers)
+    if (login instanceof Error) throw login
+    if (login !== undefined) return login.caller
     const stored = storedTokenOf(authorization)
     const given = this.#tokens.isEmpty ? stored : bearerTokenOf(authorization)
     if (given === null) {
@@ -135,6 +167,8 @@ export class CallAuthenticator {
         'Missing token: send the metadata "authorization: Bearer TOKEN" with an API token or cluster.secret'
       throw new Refusal(status.UNAUTHENTICATED, message)
     }
+    if (this.storedTokens === null && isProviderToken(given) && this.#tokens.find(given) === null)
+      throw new Refusal(status.UNAVAILABLE, 'the node is starting')
     const caller = this.#throttle.check(
       address,
       given,

@@ -49,6 +49,8 @@ export interface GrpcServerOptions extends TlsAcceptorOptions {
  */
 export interface StreamRouter {
   handles(path: string): boolean
+  /** Returns what `handle` must wait for, or null. Until then, the call counts as unauthenticated. */
+  prepare(headers: IncomingHttpHeaders): Promise<unknown> | null
   /** Handles a stream, and returns true if its caller is authenticated. */
   handle(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): boolean
 }
@@ -253,17 +255,30 @@ export class GrpcServer {
       stream.on('close', () => count(session as ServerHttp2Session, -1))
       if (!router?.handles(headers[':path'] ?? '')) {
         for (const handler of handlers) Reflect.apply(handler, http2, [stream, headers, ...more])
-        return this.#chargeUnauthenticated(stream, headers)
+        return void this.#chargeUnauthenticated(stream, headers)
       }
       const peer = peerOf(session.socket)
-      if (router.handle(stream, headers)) this.#endArrival(peer)
-      // A refused call stays open until its caller ends it.
-      if (stream.headersSent) this.#chargeUnauthenticated(stream, headers)
+      const route = (): void => {
+        if (router.handle(stream, headers)) this.#endArrival(peer)
+        // A refused call stays open until its caller ends it.
+        if (stream.headersSent) this.#chargeUnauthenticated(stream, headers)
+      }
+      const preparing = router.prepare(headers)
+      if (preparing === null) return route()
+      const endCharge = this.#chargeUnauthenticated(stream, headers)
+      const boundary = new FaultBoundary(this.#options.log, LOG_FIELDS, () => session.destroy())
+      void preparing.then(() => {
+        endCharge?.()
+        if (!stream.destroyed && !stream.closed) boundary.run(route)
+      })
     })
   }
 
-  /** Charges a call that no token pays for with all that it receives. A link is charged until its peer has authenticated. */
-  #chargeUnauthenticated(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+  /**
+   * Charges a call that no token pays for with all that it receives. A link is charged until its peer has authenticated.
+   * Returns a function that ends the charge early.
+   */
+  #chargeUnauthenticated(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): (() => void) | undefined {
     const socket = stream.session?.socket
     if (socket === undefined || stream.destroyed) return
     const hold = this.#memory.unauthenticated(socket.remoteAddress ?? '', stream)
@@ -279,6 +294,7 @@ export class GrpcServer {
     arrival?.add(end)
     stream.once('close', end)
     hold(bytes)
+    return end
   }
 
   /** Stops counting a connection as unauthenticated. */

@@ -7,7 +7,7 @@ import type { Logger } from '../../base/logging.ts'
 import { containBug, logBug } from '../../base/net/fault-boundary.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { NodeId } from '../../model/ids.ts'
-import { type ApiCaller, checkRole, type TenantCheck } from '../access/api-access.ts'
+import { type ApiCaller, checkRole, type Grant, type TenantCheck } from '../access/api-access.ts'
 import type { AuditSink } from '../access/audit.ts'
 import type { CallerMemory, Charge } from '../access/caller-memory.ts'
 import { FairPool, holderOf } from '../access/fair-pool.ts'
@@ -61,6 +61,8 @@ const STOPPING = 'the node is stopping'
 /** An operator's call keeps its charge until its stream has closed and its handler has returned. */
 interface ChargedCall {
   readonly charge: Charge
+  /** Set for a token of the OpenID provider. */
+  readonly grant: Grant | undefined
   receivedBytes: number
   isHandling: boolean
 }
@@ -177,6 +179,10 @@ export class ServiceGateway implements StreamRouter {
     return path.startsWith('/flockmq.') && path !== CONNECT.path
   }
 
+  prepare(headers: IncomingHttpHeaders): Promise<unknown> | null {
+    return this.#options.callers.verify(headers)
+  }
+
   handle(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): boolean {
     let caller: ApiCaller | null | undefined
     let mayStay = false
@@ -255,10 +261,12 @@ export class ServiceGateway implements StreamRouter {
     checkAccess(caller, method)
     const cancel = () => stream.close(CANCEL)
     const share = this.#operatorCalls.take(holderOf(caller), 1, cancel)
-    const unwatch = this.#options.callers.watch(headers, cancel)
+    const grant = this.#options.callers.verifiedGrant(headers)
+    const unwatch = grant?.watch(cancel) ?? this.#options.callers.watch(headers, cancel)
     const id = String(this.#nextCallId++)
     const charge = this.#options.memory.open(holderOf(caller), cancel)
-    const charged: ChargedCall = { charge, receivedBytes: 0, isHandling: false }
+    // Data may have arrived while the token was verified.
+    const charged: ChargedCall = { charge, grant, receivedBytes: stream.readableLength, isHandling: false }
     headers[CALL_ID] = id
     this.#calls.set(id, charged)
     stream.once('close', () => {
@@ -267,7 +275,7 @@ export class ServiceGateway implements StreamRouter {
       this.#calls.delete(id)
       if (!charged.isHandling) charge.release()
     })
-    charge.add(streamBytesOf(headers))
+    charge.add(streamBytesOf(headers) + charged.receivedBytes)
     onReceived(stream, ({ length }) => {
       charged.receivedBytes += length
       if (!charge.tryAdd(length)) stream.close(ENHANCE_YOUR_CALM)
@@ -361,7 +369,10 @@ export class ServiceGateway implements StreamRouter {
     )
     if (caller !== null && method.tenantField !== undefined) await this.tenants?.catchUp()
     const authorization = call.metadata.get('authorization')[0]?.toString()
-    if (caller !== null && !this.#options.callers.stillIdentifies(authorization, caller)) {
+    if (
+      caller !== null &&
+      !(charged?.grant?.isValid() ?? this.#options.callers.stillIdentifies(authorization, caller))
+    ) {
       throw new BrokerError('NOT_AUTHORIZED', 'Invalid token: it was deleted, changed or expired during the call')
     }
     const deadlineMs = Math.max(1, Number(call.getDeadline()) - Date.now())

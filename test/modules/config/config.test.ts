@@ -77,6 +77,7 @@ test('without any input, every option has its default', () => {
     tokens: {},
     insecure: false,
     usersPerTenantMax: 5_000_000,
+    oidc: expect.objectContaining({ issuer: null, audience: null, sessionSeconds: 28_800 }),
     tls: { cert: null, key: null },
   })
   expect(config.log).toEqual({ level: 'info', format: 'pretty' })
@@ -211,7 +212,7 @@ const mistakes: [string, Given, string][] = [
   [
     'a wrong key',
     { yaml: 'api:\n  prot: 1' },
-    'api.prot (my.yml:2): unknown key; did you mean api.port? (keys of api: host, port, token, tokens, insecure, usersPerTenantMax, tls)',
+    'api.prot (my.yml:2): unknown key; did you mean api.port? (keys of api: host, port, token, tokens, oidc, insecure, usersPerTenantMax, tls)',
   ],
   [
     'a wrong group',
@@ -243,7 +244,7 @@ const mistakes: [string, Given, string][] = [
   [
     'a value for a group',
     { set: ['api=1'] },
-    'api (--set): is a section, not a value (keys of api: host, port, token, tokens, insecure, usersPerTenantMax, tls)',
+    'api (--set): is a section, not a value (keys of api: host, port, token, tokens, oidc, insecure, usersPerTenantMax, tls)',
   ],
   [
     'keys under a value',
@@ -253,7 +254,7 @@ const mistakes: [string, Given, string][] = [
   [
     'a value in the file for a group',
     { yaml: 'api: 5' },
-    'api (my.yml:1): must be a mapping with these keys: host, port, token, tokens, insecure, usersPerTenantMax, tls',
+    'api (my.yml:1): must be a mapping with these keys: host, port, token, tokens, oidc, insecure, usersPerTenantMax, tls',
   ],
   [
     'a list for a map',

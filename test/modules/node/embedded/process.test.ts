@@ -96,6 +96,20 @@ test('a default start loads only the libraries that it needs', async () => {
   expect(report).toMatchObject({ loaded: ['fastify', 'protobufjs'] })
 })
 
+test('a default start does not load the library for OpenID Connect', async () => {
+  const report = await run(`
+    await (await startBroker()).stop()
+    const session = new (await import('node:inspector')).Session()
+    const urls = []
+    session.connect()
+    session.on('Debugger.scriptParsed', ({ params }) => urls.push(params.url))
+    session.post('Debugger.enable')
+    session.disconnect()
+    await report({ loaded: ['fastify', 'oauth4webapi'].filter((name) => urls.some((url) => url.includes('node_modules/' + name))) })
+  `)
+  expect(report).toMatchObject({ loaded: ['fastify'] })
+})
+
 test('a second worker of node:cluster is refused each port of the first', async () => {
   const report = await run(`
     const { default: cluster } = await import('node:cluster')

@@ -10,7 +10,7 @@ import { silentLogger } from '../../../../src/base/logging.ts'
 import { systemClock, systemRandom } from '../../../../src/base/time/clock.ts'
 import type { Member } from '../../../../src/cluster/member-list.ts'
 import type { NodeId, TenantId } from '../../../../src/model/ids.ts'
-import type { ApiToken } from '../../../../src/rpc/access/api-access.ts'
+import type { ApiToken, ProviderTokens } from '../../../../src/rpc/access/api-access.ts'
 import {
   DIST_PROTO,
   type DistRpc,
@@ -554,4 +554,34 @@ describe('calls by operators', () => {
     await Promise.all(calls)
     expect((await call()).code).toBe(status.OK)
   })
+})
+
+test("a provider's token is verified before its call is admitted, and cancels the call when it ends", async () => {
+  const token = `${'h'.repeat(20)}.${'p'.repeat(20)}.${'s'.repeat(86)}`
+  const caller = { name: 'oidc:alice', role: 'publish', tenant: null } as const
+  const match = vi.fn(never)
+  const { rpc } = await start('a', { match })
+  const call = () => rawCall(rpc.port, MATCH, { tenant: 'acme', topic: 't' }, { authorization: `Bearer ${token}` })
+  expect(await call()).toMatchObject({ code: status.UNAVAILABLE, details: 'the node is starting' })
+
+  let revoke = () => {}
+  const watch = (onRevoked: () => void) => {
+    revoke = onRevoked
+    return () => {}
+  }
+  const verify = vi
+    .fn<ProviderTokens['verify']>()
+    .mockResolvedValueOnce('the token has expired')
+    .mockRejectedValueOnce(new BrokerError('UNAVAILABLE', 'No keys'))
+    .mockResolvedValueOnce({ caller: { ...caller, role: 'read' }, grant: { isValid: () => true, watch } })
+    .mockResolvedValueOnce({ caller, grant: { isValid: () => false, watch } })
+    .mockResolvedValueOnce({ caller, grant: { isValid: () => true, watch } })
+  rpc.useProviderTokens({ verify })
+  for (const code of [status.UNAUTHENTICATED, status.UNAVAILABLE, status.PERMISSION_DENIED, status.PERMISSION_DENIED])
+    expect(await call()).toMatchObject({ code })
+  expect(match).not.toHaveBeenCalled()
+  const pending = call()
+  await until(() => expect(match).toHaveBeenCalledWith(expect.anything(), expect.objectContaining({ caller })))
+  revoke()
+  expect(await pending).toMatchObject({ code: status.CANCELLED })
 })

@@ -1,0 +1,27 @@
+import type { OidcLogins } from '../../auth/oidc/contract.ts'
+import { civilClock } from '../../base/time/civil-time.ts'
+import { rateLimitedLogger } from '../../telemetry/rate-limited-logger.ts'
+import { httpEnvironment } from '../http-environment.ts'
+import type { StorageParts } from './parts.ts'
+
+/** Starts `api.oidc` if it is configured, and connects the gRPC services to it. The caller connects the HTTP API. */
+export async function startOidc(parts: StorageParts): Promise<OidcLogins | undefined> {
+  const { config, cluster, ranges, services, clock, log, stops } = parts
+  if (config.api.oidc.issuer === null) return undefined
+  const { Oidc } = await import('../../auth/oidc/index.ts')
+  const oidc = new Oidc(config.api.oidc, {
+    clock: civilClock(clock),
+    log: rateLimitedLogger(log, clock),
+    http: httpEnvironment(),
+    records: ranges.records,
+    async checkSession(caller) {
+      await ranges.metaSettings.requireGate('console-sessions', 'Cannot store a console session yet')
+      const refusal = services.parts.states.callRefusal(caller, null)
+      if (refusal !== null) throw refusal
+    },
+  })
+  oidc.start()
+  stops.push(() => oidc.stop())
+  cluster.rpc.useProviderTokens(oidc)
+  return oidc
+}
