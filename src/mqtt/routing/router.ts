@@ -406,7 +406,7 @@ export class Router {
     if (mayHaveRules && this.#rules.applies(tenant, input.topic))
       return this.#rulings.pass(origin, tenant, messageOf(input), context, done)
 
-    const obstacle = this.broadcasts.obstacle(tenant, input.topic, context)
+    const obstacle = this.broadcasts.obstacle(tenant, input, context)
     if (obstacle !== null) return obstacle
     const owner = ownerOf(prefix)
     const isOwn = owner?.origin === name
@@ -455,7 +455,7 @@ export class Router {
     context: PublishContext,
     done: Published,
   ): Deferral {
-    const obstacle = this.broadcasts.obstacle(tenant, packet.topic, context)
+    const obstacle = this.broadcasts.obstacle(tenant, packet, context)
     if (obstacle !== null) return obstacle
     const completion = this.#dispatcher.begin(ORIGINS.client, tenant, packet, context, done)
     const deferral = this.#dispatcher.route(tenant, packet, entry, completion, true)

@@ -398,6 +398,31 @@ export const HARD_PROGRAMS: HardProgram[] = [
       http batch topic=t/a,t/a,t/b count=3`,
   },
   {
+    kind: `out of order on one topic${BROADCAST}`,
+    cause: 'a small message joins the job of the large ones on its topic, but is written before their slices',
+    program: `
+      cluster diskMs=40 broadcastBytesMax=600 broadcastSlice=1 ownSlicesMax=1
+      away crowd topic=t/a qos=1 count=3
+      c connect
+      b publish topic=t/a qos=1 bytes=300 count=2 wait=no
+      c publish topic=t/a qos=1 bytes=300 wait=no
+      c publish topic=t/a qos=1 wait=no
+      b publish topic=t/a qos=1 wait=no
+      b publish topic=t/a qos=1 bytes=300`,
+  },
+  {
+    kind: `batch out of order${BROADCAST}`,
+    cause: "a part joins another publisher's job on its topic, while an earlier part is in a job of its own",
+    program: `
+      cluster ${SLOW}
+      away crowd topic=t/# qos=1 count=4
+      c connect
+      b publish topic=t/a,t/b qos=1 count=6 wait=no
+      c publish topic=t/b,t/a qos=1 count=6 wait=no
+      http batch topic=t/a,t/b,t/c qos=1 count=9 wait=no
+      rest batch topic=t/c,t/b,t/a qos=1 count=9`,
+  },
+  {
     kind: `the retained store disagrees on the order${BROADCAST}`,
     cause: "a message on the same topic passes another publisher's broadcasts",
     program: `

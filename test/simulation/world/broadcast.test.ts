@@ -1,10 +1,11 @@
 /** A message to many sessions delays only its publisher. The sizes are lowered, so that 60 devices need 30 slices. */
 
-import { afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterEach, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { Step } from '../../../src/base/scheduling/scheduler.ts'
 import { StoredSessionWalk } from '../../../src/dist/match/session-walk.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
+import { THRESHOLD_TABLE } from '../../../src/model/thresholds.ts'
 import { Connection } from '../../../src/mqtt/connection/connection.ts'
 import { SessionBroadcasts } from '../../../src/mqtt/routing/broadcast/session-broadcasts.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
@@ -105,10 +106,73 @@ describe('on a healthy cluster', () => {
     publishQos0(backEnd, ALL, 'e')
     await resolve(acknowledged)
     await it.world.run(3_000)
-    expect(start.mock.calls.map(([{ messages }]) => messages.length)).toEqual([1, 32, 7, 3, 1])
-    expect(last.got).toEqual([...burst, 'a', 'b', 'c', 'd', 'e'])
+    expect(start.mock.calls.map(([{ messages }]) => messages.length)).toEqual([1, 32, 7, 4])
+    // The QoS 1 message may change places with unacknowledged ones at QoS 0.
+    for (const { got } of fleet.devices) expect(got.splice(got.indexOf('d'), 1)).toEqual(['d'])
+    expect(last.got).toEqual([...burst, 'a', 'b', 'c', 'e'])
     fleet.devices.pop()
-    await fleet.expectAll(...burst, 'b', 'c', 'd', 'e')
+    await fleet.expectAll(...burst, 'b', 'c', 'e')
+  })
+
+  test.each([
+    ['one message each', 30, 1, false],
+    ['in turns', 3, 10, false],
+    ['while the node is busy', 30, 1, true],
+  ])('the waiting broadcasts of several publishers share a walk: %s', async (_, count, each, isBusy) => {
+    const fleet = await fleetOn(it)
+    const reader = await fleet.client(first, 'reader', { filters: [ALL] })
+    const publishers: ScriptedClient[] = []
+    for (const i of range(count)) publishers.push(await fleet.client(first, `back-end-${i}`))
+    const start = vi.spyOn(SessionBroadcasts.prototype, 'start')
+    delayInserts(first, 50)
+    const acks = []
+    for (const i of range(count * each)) {
+      acks.push(publishers[i % count]!.publish(ALL, `${i}`))
+      await it.world.run(5)
+    }
+    if (isBusy) vi.spyOn(first.node!.services.parts.scheduler, 'exhausted').mockReturnValue(true)
+    await resolve(acks[0]!)
+    await it.world.run(20)
+    expect(reader.got).toEqual(range(30).map(String))
+    expect((await resolve(Promise.all(acks))).filter(({ code }) => code !== 0)).toEqual([])
+    expect(start.mock.calls.map(([{ messages }]) => messages.length)).toEqual([1, 29])
+    await fleet.expectAll(...reader.got)
+  })
+
+  test('messages that are broadcasts because of their size share a walk, and a small one keeps its place', async () => {
+    const fleet = await fleetOn(it, { qos: 1 })
+    const few = fleet.devices.slice(0, 4)
+    await resolve(Promise.all(few.map((device) => device.subscribe('firmware'))))
+    const publishers = [await fleet.client(first, 'one'), await fleet.client(first, 'two')]
+    const { broadcastBytesMax } = THRESHOLD_TABLE.values
+    THRESHOLD_TABLE.values.broadcastBytesMax = 1_000
+    onTestFinished(() => void Object.assign(THRESHOLD_TABLE.values, { broadcastBytesMax }))
+    const start = vi.spyOn(SessionBroadcasts.prototype, 'start')
+    delayInserts(first, 50)
+    const payloads = range(10).map((i) => `${i}`.repeat(i === 7 ? 1 : 500))
+    const acks = []
+    for (const [i, payload] of payloads.entries()) {
+      acks.push(publishers[i % 2]!.publish('firmware', payload))
+      await it.world.run(3)
+    }
+    await resolve(Promise.all(acks))
+    await it.world.run(500)
+    expect(start.mock.calls.map(([{ messages }]) => messages.length)).toEqual([1, 7, 1])
+    // The small one follows its publisher's walk, which the other publisher's next message can still join.
+    const expected = [0, 1, 2, 3, 4, 5, 6, 8, 7, 9].map((i) => payloads[i])
+    expect(few.map(({ got }) => got)).toEqual(few.map(() => expected))
+  })
+
+  test("a walk that publishers share takes no other topic, which would delay the others' acknowledgements", async () => {
+    const fleet = await fleetOn(it)
+    await resolve(Promise.all(fleet.devices.map((device) => device.subscribe('other'))))
+    const [one, two] = [await fleet.client(first, 'one'), await fleet.client(first, 'two')]
+    const start = vi.spyOn(SessionBroadcasts.prototype, 'start')
+    const acks = [one.publish(ALL, 'a'), one.publish(ALL, 'b')]
+    await fleet.midway()
+    await resolve(Promise.all([...acks, two.publish(ALL, 'c'), two.publish('other', 'd')]))
+    expect(start.mock.calls.map(([{ messages }]) => messages.length)).toEqual([1, 2, 1])
+    await fleet.expectAll('a', 'b', 'c', 'd')
   })
 
   describe.each([
@@ -206,6 +270,7 @@ describe('on a healthy cluster', () => {
 
   test('the writes in flight are bounded, and tenants take turns', async () => {
     const [busy, quiet] = [await fleetOn(it), await fleetOn(it)]
+    await resolve(Promise.all(busy.devices.map((device) => device.subscribe('part/+'))))
     const publishers = []
     for (const i of range(8)) publishers.push(await busy.client(first, `back-end-${i}`))
     const single = await quiet.client(first, 'back-end')
@@ -220,7 +285,7 @@ describe('on a healthy cluster', () => {
         done(...outcome)
       })
     })
-    const acks = publishers.map((publisher) => publisher.publish(ALL, 'a'))
+    const acks = publishers.map((publisher, i) => publisher.publish(`part/${i}`, 'a'))
     await resolve(single.publish(ALL, 'a'))
     expect(busy.devices.flatMap(({ got }) => got).length).toBeLessThan(2 * DEVICES)
     await resolve(Promise.all(acks))

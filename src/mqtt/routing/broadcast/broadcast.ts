@@ -19,7 +19,7 @@ export interface BroadcastMessage {
 /** One walk over many sessions, with the messages that it delivers. */
 export class Broadcast {
   readonly tenant: TenantId
-  /** Each session gets them in this order. More may be added in the step that starts the broadcast. */
+  /** Each session gets them in this order. More may be added while it {@link isOpen}. */
   readonly messages: { readonly message: BroadcastMessage; readonly part: WalkPart; error: Error | null }[] = []
   readonly walk = new MergedWalk()
   /** The broadcasts that must end before this one begins. */
@@ -29,6 +29,10 @@ export class Broadcast {
   copies = 0
   /** The size of the stored messages. */
   bytes = 0
+  /** True during the step that starts it, if its messages have waited for an earlier broadcast. */
+  isOpen = false
+  /** True once a message of another publisher has joined it. */
+  isShared = false
   inFlight = 0
   /** True while it waits for its turn or for the match lease. */
   isWaiting = false

@@ -2,8 +2,9 @@
  * Runs the broadcasts to persistent sessions, one slice at a time. The slices in flight are bounded for the whole
  * process, because other clients' writes wait behind them. Tenants take turns, and so do the broadcasts of one tenant.
  *
- * A publisher that is ahead has several messages in one broadcast. A session is then looked up and written to once for
- * all of them, as it is for pipelined messages to a small fleet.
+ * When a broadcast ends, the messages that have waited for it start the next one together, whoever published them. A
+ * session is then looked up and written to once for all of them, as it is for pipelined messages to a small fleet. They
+ * join in one step, so they all see the same subscriptions, and no message waits for company.
  */
 
 import { TenantFairQueue } from '../../../base/collections/fair-queue.ts'
@@ -17,7 +18,9 @@ import type { TenantId } from '../../../model/ids.ts'
 import type { Message } from '../../../model/message.ts'
 import { isOverQuota, QueueFull } from '../../../model/refusals.ts'
 import { crossed, exceeds, reaches, thresholds } from '../../../model/thresholds.ts'
+import type { SettingsSource } from '../../../tenant/index.ts'
 import type { PublishContext } from '../publish-completion.ts'
+import { isLargeFanout } from '../sessions/listed-sessions.ts'
 import { SURPLUS_LIMIT } from '../waiting/heavy-publishes.ts'
 import type { Wait } from '../waiting/wait.ts'
 import { Broadcast, type BroadcastMessage } from './broadcast.ts'
@@ -29,11 +32,15 @@ const STORED_PER_SLICE = 4
 /** The most that the copies in one slice take, unless they are for a single session. */
 const SLICE_BYTES_MAX = 2 * 1024 * 1024
 
+/** A message or a packet. */
+type Candidate = Pick<Message, 'topic' | 'qos'> & (Pick<Message, 'payload' | 'properties'> | { contentBytes: number })
+
 export interface BroadcastParts {
   clock: Clock
   scheduler: Scheduler
   dist: Pick<Dist, 'hasMatchLease' | 'awaitMatchLease' | 'match'>
   inbox: Pick<Inbox, 'fullQueues'>
+  settings: SettingsSource
   broadcastSizes?: BroadcastSizes | undefined
 }
 
@@ -42,8 +49,10 @@ export class SessionBroadcasts {
   readonly #slice: number
   readonly #window: WriteWindow
   readonly #turns = new TenantFairQueue<Broadcast>()
-  readonly #topics = new BroadcastTopics<Broadcast>()
+  readonly #topics = new BroadcastTopics()
   readonly #running = new Set<Broadcast>()
+  /** While the messages that have waited for a broadcast go on: the broadcasts that they have started. */
+  #opened: Broadcast[] | null = null
 
   constructor(parts: BroadcastParts) {
     this.#parts = parts
@@ -54,21 +63,46 @@ export class SessionBroadcasts {
     })
   }
 
-  /** Returns what a message must wait for because its topic has a broadcast, or null. Hot path. */
-  obstacle(tenant: TenantId, topic: string, { broadcast = null, arrival = Infinity }: PublishContext): Wait | null {
-    return this.#topics.obstacle(tenant, topic, broadcast, arrival)
+  /**
+   * Returns what a message must wait for because its topic has a broadcast, or null. If it can join that one instead, this
+   * puts it in `context`. Hot path.
+   */
+  obstacle(tenant: TenantId, message: Candidate, context: PublishContext): Wait | null {
+    const holder = this.#topics.holderOf(tenant, message.topic)
+    // A publisher's messages are in one broadcast at a time, or they would lose their order across topics.
+    const joins = holder !== null && (context.broadcast ?? holder) === holder && this.mayJoin(holder, message)
+    const wait = this.#topics.obstacle(tenant, message.topic, joins, context.arrival ?? Infinity)
+    if (joins && wait === null && context.broadcast !== holder) {
+      holder.isShared = true
+      context.broadcast = holder
+    }
+    return wait
   }
 
-  /** Whether a publisher's next message can be added to the broadcast that it has just begun. */
-  mayJoin(broadcast: Broadcast, { topic, qos }: Message): boolean {
-    const { dist, inbox } = this.#parts
-    const { unlisted } = dist.match(broadcast.tenant, topic)
+  /** Whether a message can be added to a broadcast, instead of waiting for its end. */
+  mayJoin(broadcast: Broadcast, message: Candidate): boolean {
+    const { tenant } = broadcast
+    const sessions = broadcast.isOpen ? this.#sessionsOf(tenant, message) : 0
     // A queue that is nearly full has its space checked for each message, by the outcome of the one before.
-    if (unlisted === null || (qos > 0 && inbox.fullQueues.watches(broadcast.tenant))) return false
-    // QoS 0 bypasses a session's queue, and would overtake a write that has not committed.
-    if (qos === 0 && broadcast.messages.at(-1)!.message.needsLease) return false
+    if (sessions === 0 || (message.qos > 0 && this.#parts.inbox.fullQueues.watches(tenant))) return false
+    // The other publishers would have to wait for a topic that is not theirs.
+    if (broadcast.isShared && this.#topics.holderOf(tenant, message.topic) !== broadcast) return false
     if (reaches('walkMessagesMax', broadcast.messages.length)) return false
-    return broadcast.copies === 0 || !exceeds('walkCopiesMax', broadcast.copies + unlisted.subscriptions)
+    return broadcast.copies === 0 || !exceeds('walkCopiesMax', broadcast.copies + sessions)
+  }
+
+  /** Whether the message is a broadcast that goes on now, because the one that it has waited for has ended. */
+  isReleased(tenant: TenantId, message: Message): boolean {
+    return this.#opened !== null && this.#sessionsOf(tenant, message) > 0
+  }
+
+  /** Returns the number of sessions in a message's walk, or 0 if it is no broadcast. */
+  #sessionsOf(tenant: TenantId, message: Candidate): number {
+    const entry = this.#parts.dist.match(tenant, message.topic)
+    if (entry.unlisted !== null) return entry.unlisted.subscriptions
+    const bytes = 'contentBytes' in message ? message.contentBytes : message.payload.length + message.properties.length
+    const isStored = message.qos > 0 || this.#parts.settings.of(tenant).queueQos0
+    return isStored && isLargeFanout(entry, bytes) ? entry.inboxes.length : 0
   }
 
   /** Adds a message to the broadcast in `context`, or begins one there. Its first slice is sent in a later step. */
@@ -87,6 +121,8 @@ export class SessionBroadcasts {
   }
 
   start(broadcast: Broadcast): void {
+    broadcast.isOpen = this.#opened !== null
+    this.#opened?.push(broadcast)
     this.#running.add(broadcast)
     this.#continue(broadcast)
   }
@@ -119,7 +155,11 @@ export class SessionBroadcasts {
     this.#running.delete(job)
     for (const { message, error } of job.messages) message.ended(job.failure ?? error)
     const topics = new Set(job.messages.map(({ message }) => message.topic))
+    const outer = this.#opened
+    this.#opened = []
     this.#topics.release(job.tenant, topics, job, () => job.end())
+    for (const next of this.#opened) next.isOpen = false
+    this.#opened = outer
   }
 
   readonly #takeTurn = (): void => {

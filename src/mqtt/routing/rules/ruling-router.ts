@@ -109,9 +109,9 @@ export class RulingRouter {
   /** A broadcast on the topic of any result makes the whole message wait. */
   #obstacle(tenant: TenantId, { message, outputs }: Ruling, context: PublishContext): Deferral {
     const { broadcasts } = this.#stage
-    let wait = message === null ? null : broadcasts.obstacle(tenant, message.topic, context)
+    let wait = message === null ? null : broadcasts.obstacle(tenant, message, context)
     for (let i = 0; wait === null && i < outputs.length; i++)
-      wait = broadcasts.obstacle(tenant, outputs[i]!.message.topic, context)
+      wait = broadcasts.obstacle(tenant, outputs[i]!.message, context)
     return wait
   }
 

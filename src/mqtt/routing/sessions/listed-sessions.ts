@@ -8,11 +8,18 @@ export function isLargeFanout({ inboxes }: TopicEntry, contentBytes: number): bo
   return inboxes.length > 1 && exceeds('broadcastBytesMax', inboxes.length * contentBytes)
 }
 
+const sorted = new WeakMap<readonly MatchedInbox[], ListedSessions>()
+
 /** Lets a broadcast walk the sessions that a topic's entry lists. */
 export class ListedSessions implements UnlistedSessions {
   readonly #sessions: readonly MatchedInbox[]
 
-  constructor(sessions: readonly MatchedInbox[]) {
+  /** Returns one object for each list, so that the messages of a broadcast share its walk. */
+  static of(sessions: readonly MatchedInbox[]): ListedSessions {
+    return sorted.getOrInsertComputed(sessions, () => new ListedSessions(sessions))
+  }
+
+  private constructor(sessions: readonly MatchedInbox[]) {
     this.#sessions = sessions.toSorted((a, b) => compareUtf8(a.inbox, b.inbox))
   }
 

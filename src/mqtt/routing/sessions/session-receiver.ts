@@ -186,7 +186,7 @@ export class SessionReceiver implements Receiver {
     if (publication.isForQueuesOnly) targets = targets.filter(({ qos }) => qos > 0)
     if (targets.length > 0)
       this.#insert(tenant, publication, targets, entry, completion, allowanceOf(publication, completion))
-    const sessions = isLarge ? new ListedSessions(entry.inboxes) : entry.unlisted
+    const sessions = isLarge ? ListedSessions.of(entry.inboxes) : entry.unlisted
     if (sessions) this.#broadcast(tenant, publication, sessions, completion)
   }
 

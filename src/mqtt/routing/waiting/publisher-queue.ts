@@ -30,7 +30,7 @@ export interface QueueObserver {
  * The queue has no clock and does no I/O. Its owner bounds it.
  */
 export class PublisherQueue {
-  /** The broadcast that an earlier entry has begun, until it ends. */
+  /** The broadcast that an earlier entry has begun or joined, until it ends. */
   broadcast: Broadcast | null = null
   /** The latest wait that timed out. The entries behind it fail at once, instead of waiting as long in turn. */
   timeout: { reason: Wait['reason']; error: Error; untilMs: number } | null = null
@@ -112,30 +112,26 @@ export class PublisherQueue {
   #run(): void {
     if (this.#isRunning) return
     this.#isRunning = true
-    // Only a broadcast that begins in this run can be joined, so that a single message is never kept waiting for company.
-    let earlier = this.broadcast
     while (this.#wait === null) {
-      if (this.broadcast?.hasEnded) earlier = this.broadcast = null
+      if (this.broadcast?.hasEnded) this.broadcast = null
       const { broadcast } = this
       const first = this.#pauses > 0 ? undefined : this.#entries.peek()
-      if (broadcast !== null && (broadcast === earlier || first?.mayJoin?.(broadcast) !== true))
+      if (broadcast !== null && first?.mayJoin?.(broadcast) !== true)
         this.#await(new Wait('broadcast', (resume) => broadcast.whenEnded(resume)))
       else if (first === undefined) break
-      else if (!this.#attempt(first)) earlier = this.broadcast
+      else this.#attempt(first)
     }
     this.#isRunning = false
     this.#observer.advanced?.()
   }
 
-  /** Returns true if the entry has left. */
-  #attempt(first: Entry): boolean {
+  #attempt(first: Entry): void {
     this.#attempted = first
     const wait = first.attempt(this)
     this.#attempted = null
     if (wait === null) this.#entries.shift()
     else this.#await(wait)
     if (wait?.reason === 'storage-quota') for (const entry of this.#entries) if (entry !== first) entry.readAhead?.()
-    return wait === null
   }
 
   #await(wait: Wait): void {

@@ -95,7 +95,7 @@ export abstract class QueuedPublish implements Entry {
 
   attempt(queue: PublisherQueue): Wait | null {
     const isStored = this.#isStoredByPrefix
-    const obstacle = isStored ? null : (this.#awaitLease(queue) ?? this.#awaitRates() ?? this.#awaitTurn(queue))
+    const obstacle = isStored ? null : (this.#awaitLease(queue) ?? this.#awaitRates() ?? this.#awaitTurn())
     const outcome = obstacle ?? this.refusal() ?? this.#pass(queue, isStored)
     if (!(outcome instanceof Error)) return outcome
     this.finish(outcome, 0)
@@ -151,9 +151,10 @@ export abstract class QueuedPublish implements Entry {
     })
   }
 
-  /** A message that joins a broadcast adds no writes now, so it needs no turn. */
-  #awaitTurn({ broadcast }: PublisherQueue): Wait | null {
-    if (this.#hasTurn || broadcast !== null || (this.hadTurn && !this.hasWaited)) return null
+  /** The broadcasts that have waited for an earlier one need no turn. They add no writes now, and must start together. */
+  #awaitTurn(): Wait | null {
+    if (this.#hasTurn || (this.hadTurn && !this.hasWaited)) return null
+    if (this.stage.router.broadcasts.isReleased(this.tenant, this.message)) return null
     const wait = this.stage.router.turn(this.tenant, this.message.topic, this.hasWaited)
     this.#hasTurn = wait !== null
     return wait
