@@ -101,8 +101,6 @@ export interface Insert {
   refused?: ((target: InsertTarget) => void) | undefined
   /** True if the commands may wait a few ms to share a write with others. */
   mayLinger?: boolean | undefined
-  /** True if no later QoS 0 message of this process may overtake the writes. It cannot be combined with `received`. */
-  precedesQos0?: boolean | undefined
   /**
    * Set for a message that has passed {@link QueueBackpressure.refusal}, or is exempt from it. A full queue then stores it
    * in its reserve, because other subscribers have it too (feature gate `queue-upkeep`).

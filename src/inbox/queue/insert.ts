@@ -24,13 +24,11 @@ export type TargetDone = (error: Error | null, result: InsertResult | null, tag:
  */
 export type DeliverQos0 = (target: InsertTarget, later: TargetDone, tag: number) => InsertResult | null
 
-export type WriteOptions = MutateOptions & Pick<Insert, 'precedesQos0'>
-
 /**
  * The interface through which QoS 1 and 2 messages are proposed to the Raft range that stores the subscriber's queue.
  */
 export interface InsertLog {
-  mutateWith(key: Uint8Array, command: InsertCommand, done: Done<Response>, options?: WriteOptions, tag?: number): void
+  mutateWith(key: Uint8Array, command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag?: number): void
   /**
    * Called if a message could not be stored in a subscriber's queue, after the publisher has been notified of the
    * failure.
@@ -56,8 +54,7 @@ export type InsertResponse = InsertResult | InsertedResponse
  */
 const COPY_WEIGHT_BITS = 2
 
-const LINGERING: WriteOptions = { mayLinger: true }
-const PRECEDING: WriteOptions = { precedesQos0: true }
+const LINGERING: MutateOptions = { mayLinger: true }
 
 export function insertAll(
   ranges: InsertLog,
@@ -67,7 +64,7 @@ export function insertAll(
   done: InsertDone,
 ): void {
   const { targets, received } = insert
-  const plain = insert.mayLinger ? LINGERING : insert.precedesQos0 ? PRECEDING : undefined
+  const plain = insert.mayLinger ? LINGERING : undefined
   if (targets.length === 1 && targets[0]!.qos > 0) {
     const command = toCommand(tenant, insert, targets[0]!)
     const onResponse = (error: Error | null, response: Response | null) => {

@@ -15,7 +15,7 @@
  */
 
 import { Fifo } from '../../base/collections/fifo.ts'
-import type { Done } from '../../kv/client/client.ts'
+import type { Done, MutateOptions } from '../../kv/client/client.ts'
 import { BY_PUBLISHER, orderingKey } from '../../model/group-order.ts'
 import type { InboxId, NodeId, TenantId } from '../../model/ids.ts'
 import type { Message } from '../../model/message.ts'
@@ -35,7 +35,7 @@ import type { InboxRef } from '../store/command.ts'
 import { downgradeInsert, type OpenGates } from '../store/older-releases.ts'
 import { GROUP_MARK, isGroupStart, isOrderedGroup, nameOf, ownerNameOf, parseStart } from '../store/schema.ts'
 import type { Response } from '../store/tables.ts'
-import { type InsertLog, type TargetDone, toCommand, type WriteOptions } from './insert.ts'
+import { type InsertLog, type TargetDone, toCommand } from './insert.ts'
 import { Locator, type Lookup } from './locator.ts'
 import { Qos0Budget } from './qos0-budget.ts'
 import type { InsertCommand, Location, Receiver } from './store/types.ts'
@@ -124,8 +124,6 @@ export class Qos0Router implements InsertLog {
   readonly #locator: Locator
   readonly #inboxes = new Map<string, WaitingInbox>()
   readonly #budget = new Qos0Budget()
-  /** The number of writes in flight with {@link Insert.precedesQos0}, by session. Its next lookup waits for them. */
-  readonly #writing = new Map<string, { count: number; waiting: WaitingInbox | null }>()
   /**
    * The QoS 1 and 2 messages whose write to a session's queue is delayed until earlier QoS 0 messages are delivered.
    * The key is the publisher's tenant and client id.
@@ -169,7 +167,7 @@ export class Qos0Router implements InsertLog {
       !target.inbox.startsWith(GROUP_MARK)
     ) {
       const feed = feedOf(tenant, target.inbox)
-      if (feed?.isOpen && !this.#inboxes.has(feed.name) && !this.#writing.has(feed.name) && accepts(feed, target)) {
+      if (feed?.isOpen && !this.#inboxes.has(feed.name) && accepts(feed, target)) {
         feed.deliverQos0(insert.message, target, 0)
         return 'ok'
       }
@@ -181,7 +179,7 @@ export class Qos0Router implements InsertLog {
    * Proposes the write of a QoS 1 or 2 message to a session's queue. To keep the order, the write is delayed while
    * earlier QoS 0 messages for that session are waiting.
    */
-  mutateWith(key: Uint8Array, command: InsertCommand, done: Done<Response>, options?: WriteOptions, tag = 0): void {
+  mutateWith(key: Uint8Array, command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag = 0): void {
     const inbox = this.#inboxes.size === 0 ? undefined : this.#inboxes.get(nameOf(key))
     if (inbox === undefined) return this.#store(command, done, options, tag)
     const insert: WaitingInsert = {
@@ -196,31 +194,11 @@ export class Qos0Router implements InsertLog {
     this.#inserts.set(insert.publisher, (this.#inserts.get(insert.publisher) ?? new Set()).add(insert))
   }
 
-  #store(command: InsertCommand, given: Done<Response>, options?: WriteOptions, tag = 0): void {
+  #store(command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag = 0): void {
     const { ranges, partitions } = this.#options
-    const done = options?.precedesQos0 ? this.#countWrite(nameOf(command.key), given) : given
     downgradeInsert(command, this.#options)
     if (isGroupStart(command.key)) partitions.insert(command, done, options, tag)
     else ranges.mutateWith(command.key, command, done, options, tag)
-  }
-
-  #countWrite(name: string, done: Done<Response>): Done<Response> {
-    const writing = this.#writing.get(name) ?? { count: 0, waiting: null }
-    this.#writing.set(name, writing)
-    writing.count++
-    return (...outcome) => {
-      if (--writing.count === 0) {
-        this.#writing.delete(name)
-        if (writing.waiting !== null) this.#locator.locate(writing.waiting)
-      }
-      done(...outcome)
-    }
-  }
-
-  #locate(inbox: WaitingInbox): void {
-    const writing = this.#writing.get(inbox.name)
-    if (writing === undefined) this.#locator.locate(inbox)
-    else writing.waiting = inbox
   }
 
   /**
@@ -330,7 +308,7 @@ export class Qos0Router implements InsertLog {
       located: (location) => this.#located(inbox, location),
     }
     this.#inboxes.set(name, inbox)
-    this.#locate(inbox)
+    this.#locator.locate(inbox)
     return inbox
   }
 
@@ -342,7 +320,7 @@ export class Qos0Router implements InsertLog {
       if (--storing === 0) this.#continue(inbox)
     }
     for (let item = inbox.items.peek(); item !== undefined && inbox.covered-- > 0; item = inbox.items.peek()) {
-      if (item.type !== 'insert' && (incarnationOf(item) !== inbox.incarnation || this.#writing.has(inbox.name))) break
+      if (item.type !== 'insert' && incarnationOf(item) !== inbox.incarnation) break
       if (item.type === 'message' && item.earlier !== null) break
       // This lookup did not see the messages that are being stored.
       if (item.type === 'turn' && storing > 1) break
@@ -376,10 +354,10 @@ export class Qos0Router implements InsertLog {
     for (let item = inbox.items.peek(); item !== undefined; item = inbox.items.peek()) {
       if (item.type !== 'insert') {
         inbox.incarnation = incarnationOf(item)
-        if (item.type === 'turn' || item.earlier === null) return this.#locate(inbox)
+        if (item.type === 'turn' || item.earlier === null) return this.#locator.locate(inbox)
         return item.earlier.whenEnded(() => {
           for (const each of inbox.items) if (each.type === 'message' && each.earlier?.hasEnded) each.earlier = null
-          this.#locate(inbox)
+          this.#locator.locate(inbox)
         })
       }
       inbox.items.shift()

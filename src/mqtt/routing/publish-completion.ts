@@ -76,8 +76,6 @@ export interface PublishContext extends ReadResult {
   user?: string
   /** True if the publisher is not slowed down if the message waits a few ms to share a write with others. */
   mayLinger?: boolean
-  /** The parts of a batch keep their order, even for a session that gets some of them at QoS 0. */
-  isBatchPart?: boolean
   /** By default `refuse`. With `wait`, the origin passes the same message and context again: see `QueueFull.wait`. */
   whenFull?: WhenFull
   /** Called by `Router.publish` when the message has been handed to its receivers, unless it has failed by then. */
@@ -232,7 +230,7 @@ export class PublishCompletion {
 
   /** Returns the completion of one slice of this publish's broadcast. */
   slice(dedup: DedupKey, fits: boolean, done: Published): PublishCompletion {
-    const context = { dedup, isBatchPart: this.context.isBatchPart === true, isWill: this.context.isWill === true }
+    const context = { dedup, isWill: this.context.isWill === true }
     const slice = new PublishCompletion(this.#backlog, 'quorum-sync', done, context, this.hasPublisher)
     slice.fits = { persistentSessionBytes: fits, isOversized: false }
     return slice

@@ -329,7 +329,6 @@ export class Router {
       // The first check keeps the node from requesting a match lease. The second covers an eviction during the wait.
       const refused = refusal()
       if (refused !== null) return reject(refused)
-      if (name === 'api' && this.#batchQueue !== null) context.isBatchPart = true
       const call = new CalledPublish(this.queueStage, name, tenant, message, context, {
         done: (error, matched) => (error === null ? resolve(matched) : reject(error)),
         refusal,

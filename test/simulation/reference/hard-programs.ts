@@ -565,7 +565,7 @@ export const HARD_PROGRAMS: HardProgram[] = [
   },
   {
     kind: 'batch out of order',
-    cause: 'a part that a session gets at QoS 0 overtakes the write of an earlier part',
+    cause: 'the parts that a session gets at one QoS change places while they pass those at another',
     program: `
       cluster diskMs=40
       a connect session=600

@@ -94,6 +94,24 @@ test("a session's writes stay pipelined between its QoS 0 copies of another topi
   expect(requests.at(-1)!.respondedMs - requests[0]!.sentMs).toBeLessThan(1_000)
 })
 
+test('a batch at alternating QoS takes no longer than a sorted one', async () => {
+  const tookMs = async (topics: string[]) => {
+    const given = parseCase(`
+      cluster workers=2 diskMs=40
+      a connect session=600 receiveMaximum=1000 at=1
+      a subscribe topic=t/a qos=1
+      a subscribe topic=t/b
+      http batch topic=${topics} qos=1 count=60`)
+    const { history, differences } = await using(SIMULATED, given.shape, 1, (target) => judge(SIMULATED, target, given))
+    const { arrivals } = history.connections.find(({ client }) => client === 'a')!
+    expect([differences, arrivals.length]).toEqual([[], 60])
+    return arrivals.at(-1)!.atMs - history.batches[0]!.requests[0]!.sentMs
+  }
+  const sortedMs = await tookMs([...Array(30).fill('t/b'), ...Array(30).fill('t/a')])
+  // The margin is one commit.
+  expect(await tookMs(['t/a', 't/b'])).toBeLessThan(sortedMs + 40)
+})
+
 async function arrivalsOf(client: string, program: string) {
   const given = parseCase(program)
   const { history } = await using(SIMULATED, given.shape, 1, (target) => judge(SIMULATED, target, given))

@@ -80,9 +80,9 @@ describe('on a healthy cluster', () => {
   let it: BrokerWorld
   let first: Machine
   const resolve = <Result>(promise: Promise<Result>) => it.world.resolve(promise)
-  const viaApi = (tenant: TenantId, topic: string, payload: string) => {
+  const viaApi = (tenant: TenantId, topic: string, payload: string, qos: 0 | 1 = 1) => {
     const { router, hlc } = first.node!.services.parts
-    const fields = { qos: 1, retain: false, properties: NO_BYTES, expirySeconds: NO_EXPIRY, publisher: '' } as const
+    const fields = { qos, retain: false, properties: NO_BYTES, expirySeconds: NO_EXPIRY, publisher: '' } as const
     const timestamp = hlc.next(first.node!.clock.now())
     return router.publish('api', tenant, { ...fields, topic, payload: Buffer.from(payload), timestamp })
   }
@@ -254,6 +254,17 @@ describe('on a healthy cluster', () => {
     expect(fleet.reached()).toBeLessThan(DEVICES / 2)
     await resolve(acks)
     await fleet.expectAll(...payloads)
+  })
+
+  test('a batch of broadcasts at alternating QoS takes as few walks as a sorted one', async () => {
+    const fleet = await fleetOn(it)
+    const start = vi.spyOn(SessionBroadcasts.prototype, 'start')
+    const publishAll = () => range(20).map((i) => viaApi(fleet.tenant, ALL, `${i}`, i % 2 === 0 ? 1 : 0))
+    await resolve(Promise.all(first.node!.services.parts.router.asBatch(fleet.tenant, publishAll)))
+    await it.world.run(3_000)
+    expect(start.mock.calls.map(([{ messages }]) => messages.length)).toEqual([1, 19])
+    const byQos = (numbers: number[]) => numbers.toSorted((a, b) => (a % 2) - (b % 2))
+    for (const { got } of fleet.devices) expect(byQos(got.map(Number))).toEqual(byQos(range(20)))
   })
 
   test('API calls without a client id wait only for a broadcast on their own topic', async () => {

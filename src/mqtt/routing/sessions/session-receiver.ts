@@ -359,7 +359,7 @@ export class SessionReceiver implements Receiver {
     // wait, because those nodes may not be known yet.
     const confirms = completion.waits && !completion.early
     const sentTo = confirms ? (node: string) => receipts.wait(node, completion.expect()) : undefined
-    const { mayLinger, isBatchPart } = completion.context
+    const { mayLinger } = completion.context
     const delivered = message.retain && inboxes.length > 0 && !isSlice ? this.#liveBarrier.begin(tenant) : null
     let watched = isSlice ? this.#parts.inbox.fullQueues.watched(tenant).length : 0
     let refusal: QueueFull | null = null
@@ -381,7 +381,6 @@ export class SessionReceiver implements Receiver {
         allowance,
         refused,
         mayLinger,
-        precedesQos0: isBatchPart,
         isAdmitted: true,
         limits: this.#limits,
         isSlice: isSlice === true,
