@@ -14,7 +14,7 @@ export {
   type UserNameReader,
   userNameReader,
 } from './identity.ts'
-export type { LoginIdentity } from './login-origin.ts'
+export { isRestoredOrigin, type LoginIdentity } from './login-origin.ts'
 export { hashPassword } from './password.ts'
 export { withSparkplugPermissions } from './sparkplug-permissions.ts'
 export { deleteUser, setPassword, type UserName } from './users-edit.ts'

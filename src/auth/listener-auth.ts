@@ -81,7 +81,7 @@ export class ListenerAuth implements ClientAuth {
 
   /**
    * A provider that this node no longer uses has handed its users over, as after an import. Sessions of open listeners
-   * and restored ones name no provider.
+   * name no provider.
    */
   isOtherProvider({ provider }: LoginIdentity, source: string): boolean {
     const stored = decodeSessionOrigin(source).provider

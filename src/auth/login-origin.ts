@@ -3,6 +3,7 @@
  * found while the client is offline.
  *
  *     session          provider 0x00 listener [0x00 role]      a user that `builtin` or `file` can look up
+ *     restored session provider                                the source of its limits is not known
  *     will, delayed    listener [0x00 role]                    a client of a listener with one provider
  *     either           JSON object                             any other: the fields of `LoginOrigin`, and queue limits
  *
@@ -46,6 +47,11 @@ export function decodeSessionOrigin(text: string): LoginOrigin {
   }
   const [provider, listener, certificateRole] = text.split('\0')
   return { provider, listener, certificateRole }
+}
+
+/** Whether a session names no more than its provider. */
+export function isRestoredOrigin(text: string): boolean {
+  return text !== '' && !text.startsWith('{') && !text.includes('\0')
 }
 
 /** @param isShared whether the listener has several providers */

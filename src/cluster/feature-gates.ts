@@ -139,6 +139,8 @@ export const FEATURE_GATES = {
   'unlimited-queues': '0.9.0',
   /** Adds `ceilingBytes` to the command `insert` and to the query `backlog`. */
   'space-ceiling': '0.9.0',
+  /** Adds the provider of a session's user to the command `restore`. */
+  'session-providers': '0.9.0',
   /** Adds the records of a group's evicted members, and extensions to the commands `join` and `member-decline`. */
   'offline-members': '0.9.0',
   /** Adds the records of the console's sessions to the table `markers`. */

@@ -150,6 +150,8 @@ export interface Session {
   ownsClientId: boolean | null
   /** True if the session's cluster is from before release 0.4.0, so that its tenant's "sessionOwner" defaulted to client-id. */
   predatesOwners: boolean | null
+  /** The auth provider of the user, such as "builtin" or "jwt", if it is known. */
+  provider: string | null
 }
 
 /** The limits of a session or of a shared subscription's queue. */

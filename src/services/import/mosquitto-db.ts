@@ -196,6 +196,7 @@ class Converter {
       receivedPacketIds: [...received],
       ownsClientId: null,
       predatesOwners: null,
+      provider: null,
     }
   }
 

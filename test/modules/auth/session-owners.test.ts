@@ -108,6 +108,18 @@ test("a token's client id is reserved by its session, also after a restore", asy
   await expectBacklog('signed', await token('t2', 'signed'), false)
 })
 
+test("a stored user does not get the session of a token's user of the same name, also after a restore", async () => {
+  await leaveBacklog('namesake', await token('alice', 'namesake'))
+  expect(await codeOf('namesake', user('alice', second))).toBe(0x87)
+  const file = join(scratch, 'namesake')
+  await command(['backup', file])
+  await first.call('DELETE', '/tenants/default/sessions/namesake?remove=true')
+  await command(['restore', file, '--on-conflict', 'skip'])
+  await until('n2 to accept clients', async () => (await codeOf('probe', user('bob', second))) === 0)
+  expect(await codeOf('namesake', user('alice', second))).toBe(0x87)
+  await expectBacklog('namesake', await token('alice', 'namesake'), true)
+})
+
 test('new credentials for a bound id, and the first user of an anonymous client, inherit the queue', async () => {
   await leaveBacklog('rotating', user('blue'))
   await expectBacklog('rotating', user('green', second), false)

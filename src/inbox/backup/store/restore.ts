@@ -151,6 +151,7 @@ function openSession(txn: InboxTxn, inbox: InboxState, command: RestoreCommand):
   const client = { user, address, protocol, expirySeconds, detachedAtMs, filtersMax: limits.filtersMax }
   const session = { ...create(txn, inbox, limits), ...client }
   if (given.ownsClientId) session.ownsClientId = true
+  if (command.extension?.provider) session.limitsSource = command.extension.provider
   inbox.session.set(session)
   countSession(txn.count, session, 1)
   armExpiry(txn, inbox, session)

@@ -1,4 +1,4 @@
-import type { ClientAuth } from '../../../auth/index.ts'
+import { type ClientAuth, isRestoredOrigin } from '../../../auth/index.ts'
 import { heapCapacity } from '../../../base/collections/capacity.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 import type { Inbox, InboxKey, InboxLimits, LimitsProvider, OfflineQueue } from '../../../inbox/index.ts'
@@ -71,10 +71,11 @@ export class CurrentLimits implements LimitsProvider {
 
   limitsOf(tenant: TenantId, queue: OfflineQueue): InboxLimits | null {
     const settings = this.#settingsOf(tenant)
-    const own = this.#parts.auth?.offlineLimits?.lookUp(tenant, queue.user, queue.limitsSource)
+    const source = isRestoredOrigin(queue.limitsSource ?? '') ? null : queue.limitsSource
+    const own = this.#parts.auth?.offlineLimits?.lookUp(tenant, queue.user, source)
     if (settings === null || own === 'unavailable') return null
     if (own === 'unknown') return withoutFormerDefaults(queue.limits, settings)
-    return keepingBacklog(queueLimitsOf(withUserLimits(settings, own)), queue)
+    return keepingBacklog(queueLimitsOf(withUserLimits(settings, own)), queue, source)
   }
 
   updateGroup({ tenant, inbox }: InboxKey, incarnation: number): void {
@@ -101,10 +102,10 @@ function withoutFormerDefaults(stored: InboxLimits, settings: TenantSettings): I
  * Raises new limits to what an offline session holds. Lower ones may come from one node's outdated file, or from a user
  * that is about to be created again. If the source of the stored limits is not known, they are not lowered at all.
  */
-function keepingBacklog(wanted: InboxLimits, { limits, limitsSource, messages, bytes }: OfflineQueue): InboxLimits {
+function keepingBacklog(wanted: InboxLimits, { limits, messages, bytes }: OfflineQueue, source: string | null): InboxLimits {
   const floor = (stored: number, used: number): number => {
     const accepted = limits.dropPolicy === 'refuse' ? used : Math.min(stored, used)
-    return Math.max(limitsSource === null ? stored : 0, wanted.dropPolicy === 'oldest' ? accepted : 0)
+    return Math.max(source === null ? stored : 0, wanted.dropPolicy === 'oldest' ? accepted : 0)
   }
   wanted.messagesMax = Math.max(wanted.messagesMax, floor(limits.messagesMax, messages))
   wanted.bytesMax = Math.max(wanted.bytesMax, floor(limits.bytesMax, bytes))

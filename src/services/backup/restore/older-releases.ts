@@ -14,6 +14,7 @@ import type { Outcome } from './report.ts'
 /** The fields that a record loses while their gate is closed. A dead letter thus becomes an ordinary message. */
 const GATED_FIELDS: readonly (readonly [Gate, (record: BackupRecord) => void])[] = [
   ['session-owners', (record) => record.type === 'session' && (record.ownsClientId = null)],
+  ['session-providers', (record) => record.type === 'session' && (record.provider = null)],
   ['declared-groups', (record) => record.type === 'queued' && delete record.deadLetter],
   ['withdrawn-commands', (record) => 'message' in record && delete record.message?.withdrawEarlyMs],
 ]

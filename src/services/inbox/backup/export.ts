@@ -1,5 +1,6 @@
 /** Exports sessions, and the queues of shared groups and connectors. */
 
+import { decodeSessionOrigin } from '../../../auth/login-origin.ts'
 import { CONNECTORS_SECTION, decodeRecord, recordKey } from '../../../connectors/manager/records.ts'
 import { type ExportedInbox, type ExportPosition, ownerNameOf } from '../../../inbox/index.ts'
 import type { MetaState } from '../../../kv/meta/index.ts'
@@ -98,5 +99,6 @@ function ownerOf(
     receivedPacketIds,
     ownsClientId: session.ownsClientId ?? null,
     predatesOwners,
+    provider: decodeSessionOrigin(session.limitsSource ?? '').provider ?? null,
   }
 }

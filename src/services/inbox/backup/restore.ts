@@ -183,6 +183,7 @@ function queuesOf(parts: RestoreParts, records: readonly BackupRecord[], options
       const session = record.type === 'session' ? sessionOf(record, parts) : null
       const isFirst = !options.continued || queues.length > 0
       queues.push({ owner: record, backup, replace, isFirst, isLast: true, session, subscriptions: [], entries: [] })
+      if (record.type === 'session' && record.provider) queues.at(-1)!.extension = { provider: record.provider }
     }
   }
   if (options.unfinished && queues.length > 0) queues.at(-1)!.isLast = false

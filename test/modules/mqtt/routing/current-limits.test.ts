@@ -51,6 +51,7 @@ test.each([
   ['a node without the users decides nothing', provider('builtin', () => 'unavailable'), login(raised), null],
   ['a node with another provider changes nothing', provider('file', () => undefined), login(raised), '50000 refuse'],
   ['without a source, a limit rises', raised, null, '70000 oldest'],
+  ["a restored session's provider is no source", deleted, 'builtin', '50000 oldest'],
   ['without a source, no limit falls', deleted, null, '50000 oldest'],
   ['without a source, what a login may have set stays', jwt, null, '50000 refuse'],
   [

@@ -55,6 +55,7 @@ export const SESSION: SessionRecord = {
   user: 'alice',
   ownsClientId: null,
   predatesOwners: null,
+  provider: null,
   address: '192.0.2.1',
   protocol: 5,
   expirySeconds: 0xffff_ffff,
