@@ -1,7 +1,7 @@
 import { join, resolve } from 'node:path'
 import { servesHttp, usesWebSocket } from '../mqtt/listener/types.ts'
 import { sslPolicyOf } from '../postgres-client/postgres.ts'
-import { usesAuth } from './auth-providers.ts'
+import { authProviders, usesAuth } from './auth-providers.ts'
 import { generatesToken, requiresGrpcTls, servesLocalPagesOnly } from './authentication-keys.ts'
 import type { Config } from './schema.ts'
 
@@ -38,6 +38,27 @@ export function findAccessNotes(config: Config, tokenFile: string): string[] {
     if (!('url' in options) || sslPolicyOf({ url: String(options.url), tls: options.tls }) !== 'prefer') continue
     notes.push(
       `${key}.url: uses TLS if the server offers it, without verifying the server. Set sslmode=require or sslmode=disable to choose`,
+    )
+  }
+  return [...notes, ...loginNotes(config)]
+}
+
+function loginNotes(config: Config): string[] {
+  const notes: string[] = []
+  if (usesAuth(config, 'jwt')) {
+    const { permissionsClaim, rolesClaim, tenantClaim } = config.plugins.authJwt
+    const claims = [permissionsClaim, rolesClaim].flatMap((claim) => (claim === null ? [] : `"${claim}"`))
+    const tokens = claims.length === 0 ? 'every token' : `a token without ${claims.join(' or ')}`
+    const where =
+      tenantClaim === null ? 'a new cluster' : 'a new cluster, and in a tenant that an upgrade has not found'
+    notes.push(
+      `plugins.authJwt: ${tokens} has the role "default", which allows nothing in ${where}. Define it with \`flockmq roles set\`${rolesClaim === null ? ', or set rolesClaim' : ''}`,
+    )
+  }
+  const providers = [...new Set(authProviders(config).map(({ auth }) => auth))].filter((auth) => auth !== 'none')
+  if (providers.length > 1) {
+    notes.push(
+      `plugins.auth: the users of ${providers.join(', ')} are different users even with the same name, so they share no session or bound client id`,
     )
   }
   return notes

@@ -9,6 +9,8 @@ import { JWT_OPTIONS, type JwtOptions } from '../../../src/auth/jwt/options.ts'
 import { hashPasswordForMosquitto } from '../../../src/auth/password.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
+import { findAccessNotes } from '../../../src/config/access-notes.ts'
+import { loadConfig } from '../../../src/config/index.ts'
 import { EventBus } from '../../../src/events/event-bus.ts'
 import type { InboxHead } from '../../../src/inbox/index.ts'
 import { DEFAULT_TENANT } from '../../../src/model/ids.ts'
@@ -96,6 +98,20 @@ async function scene(providers = 'builtin,file,jwt') {
   }
   return { auth, records, setRole, setUser, login, outcome, identify, access }
 }
+
+test('config check names the role of a bare token, and that providers have separate users', () => {
+  const settings = ['plugins.auth=builtin,JWT', 'plugins.authJwt.keyFile=key.pem', 'plugins.authJwt.rolesClaim=groups']
+  const { config } = loadConfig({
+    file: null,
+    settings,
+    environment: {},
+    machine: { hostName: 'n', memoryBytes: 2 ** 32, cores: 2 },
+  })
+  expect(findAccessNotes(config, 'token').slice(-2)).toEqual([
+    expect.stringContaining('a token without "groups" has the role "default"'),
+    expect.stringContaining('the users of builtin, jwt are different users'),
+  ])
+})
 
 test('the first provider that has the user decides, and a token goes to jwt', async () => {
   const { outcome, setUser } = await scene()

@@ -102,7 +102,11 @@ function withoutFormerDefaults(stored: InboxLimits, settings: TenantSettings): I
  * Raises new limits to what an offline session holds. Lower ones may come from one node's outdated file, or from a user
  * that is about to be created again. If the source of the stored limits is not known, they are not lowered at all.
  */
-function keepingBacklog(wanted: InboxLimits, { limits, messages, bytes }: OfflineQueue, source: string | null): InboxLimits {
+function keepingBacklog(
+  wanted: InboxLimits,
+  { limits, messages, bytes }: OfflineQueue,
+  source: string | null,
+): InboxLimits {
   const floor = (stored: number, used: number): number => {
     const accepted = limits.dropPolicy === 'refuse' ? used : Math.min(stored, used)
     return Math.max(source === null ? stored : 0, wanted.dropPolicy === 'oldest' ? accepted : 0)
