@@ -93,6 +93,16 @@ describe('a planted bug is caught', { tags: 'long' }, () => {
       { ...group({ consumers: [{ ...WORKER, parallel: 1_000 }] }), queueMessagesMax: 100, durationMs: 3_000 },
     ],
     [
+      'the estimated window never grows',
+      /lost: .* could have taken/,
+      () => fixWindow(32),
+      {
+        ...group({ consumers: [{ ...WORKER, workMs: 500, parallel: 1_000 }] }),
+        queueMessagesMax: 200,
+        durationMs: 8_000,
+      },
+    ],
+    [
       'a new member gets the whole backlog',
       /window: .* before it acknowledged one/,
       () => fixWindow(1_000),

@@ -66,12 +66,12 @@ test.each<[string, Case, tooSlow: number, cutOff: number]>([
   ['a message that returned to a full group', { speeds: [5, 5], paused: [700, 900], unacknowledged: [5, 6] }, 1, 0],
   ['an overflow during a failure, separately', { failure: [200, 500], missing: [200, 400] }, 0, 200],
 ])('excuses and counts %s', (_, given, tooSlow, cutOff) => {
-  expect(verdictOf(given)).toEqual({ violations: [], tooSlow, slowMember: 0, cutOff })
+  expect(verdictOf(given)).toEqual({ violations: [], tooSlow, slowMember: 0, cutOff, opening: 0 })
 })
 
 test('excuses and counts the excess of a member that is too slow for its keys', () => {
   const verdict = verdictOf({ speeds: [0.3, 5], shares: [0.9, 0.1], missing: [800, 900] })
-  expect(verdict).toEqual({ violations: [], tooSlow: 0, slowMember: 100, cutOff: 0 })
+  expect(verdict).toEqual({ violations: [], tooSlow: 0, slowMember: 100, cutOff: 0, opening: 0 })
 })
 
 const COULD = 'its consumers could have taken them'

@@ -16,6 +16,8 @@ export const CAPACITY_MS = 100
 export interface Capacity {
   atMs: number
   messages: number
+  /** Set while the broker's estimate of its window is still growing: how many it could have taken with that window. */
+  opening?: number
   /** How long those messages stay in the queue, if the consumer runs them in parallel. */
   runMs?: number
 }
@@ -61,6 +63,8 @@ export interface DropVerdict {
   slowMember: number
   /** Further drops that are excused because a node's failure may have cut the consumers off from their queue. */
   cutOff: number
+  /** Further drops that are excused because the estimated window of a consumer with many parallel jobs was still growing. */
+  opening: number
 }
 
 type Arrival = Pick<Publish, 'id' | 'qos' | 'sends' | 'sentMs' | 'answeredMs' | 'outcome'>
@@ -75,14 +79,19 @@ export function checkDrops(
   const arrivals = publishes.toSorted((a, b) => arrivalMs(a) - arrivalMs(b))
   const isKeyed = keys.length > 0 && consumers.length > 1
   const all = consumers.flatMap((consumer) => consumer.capacities).sort((a, b) => a.atMs - b.atMs)
-  const capacities = isKeyed ? keyedCapacities(consumers, keys) : all
-  const withoutFailures = capacities.filter(({ atMs }) => !failed(atMs, atMs))
+  const capacities = isKeyed ? keyedCapacities(consumers, keys, ({ messages }) => messages) : all
+  const withoutFailures = (some: Capacity[]) => some.filter(({ atMs }) => !failed(atMs, atMs))
+  const granted = ({ messages, opening = messages }: Capacity) => Math.min(messages, opening)
+  const whileOpening = isKeyed
+    ? keyedCapacities(consumers, keys, granted)
+    : all.map((each) => ({ ...each, messages: granted(each) }))
   const models = {
     tooSlow: modelDrops(arrivals, all, limit),
     slowMember: modelDrops(arrivals, capacities, limit),
-    cutOff: modelDrops(arrivals, withoutFailures, limit),
+    cutOff: modelDrops(arrivals, withoutFailures(capacities), limit),
+    opening: modelDrops(arrivals, withoutFailures(whileOpening), limit),
   }
-  const excused = { tooSlow: 0, slowMember: 0, cutOff: 0 }
+  const excused = { tooSlow: 0, slowMember: 0, cutOff: 0, opening: 0 }
   const lost = new Map<string, Arrival[]>()
   for (const [index, arrival] of arrivals.entries()) {
     if (arrival.outcome !== 'ok' || consumers.some(({ consumed }) => consumed.has(arrival.id))) continue
@@ -92,9 +101,9 @@ export function checkDrops(
     const until = wasSent || isKeyed ? arrivals.length : Math.min(arrivals.length, index + limit + 1)
     // Capacity is recorded in steps, so a full model does not drop at every arrival.
     const from = Math.max(0, index - Math.ceil(limit * (1 - LIMIT_SHARE)))
-    const excuse = (['tooSlow', 'slowMember', 'cutOff'] as const).find((kind) => {
+    const excuse = (['tooSlow', 'slowMember', 'cutOff', 'opening'] as const).find((kind) => {
       const drops = models[kind]
-      return drops[until]! > drops[from]! && excused.tooSlow + excused.slowMember + excused.cutOff < drops.at(-1)!
+      return drops[until]! > drops[from]! && Object.values(excused).reduce((a, b) => a + b) < drops.at(-1)!
     })
     const report = (why: string) => void (lost.get(why)?.push(arrival) ?? lost.set(why, [arrival]))
     if (policy === 'refuse') report('its policy is "refuse"')
@@ -110,17 +119,22 @@ export function checkDrops(
 }
 
 /** Returns the highest load of an ordered group in each interval at which every member keeps up with its keys. */
-function keyedCapacities(consumers: readonly ConsumerRecord[], keys: readonly KeyRecord[]): Capacity[] {
+function keyedCapacities(
+  consumers: readonly ConsumerRecord[],
+  keys: readonly KeyRecord[],
+  messagesOf: (capacity: Capacity) => number,
+): Capacity[] {
   const lowest = new Map<number, Capacity>()
   for (const consumer of consumers) {
-    for (const { atMs, messages, runMs = 0 } of consumer.capacities) {
+    for (const capacity of consumer.capacities) {
+      const { atMs, runMs = 0 } = capacity
       const share = keys.reduce((sum, key) => sum + (mayOwn(consumer, key, atMs) ? key.share : 0), 0)
       if (share === 0) continue
       const interval = Math.floor(atMs / CAPACITY_MS)
       const before = lowest.get(interval)
       lowest.set(interval, {
         atMs,
-        messages: Math.min(messages / share, before?.messages ?? Number.POSITIVE_INFINITY),
+        messages: Math.min(messagesOf(capacity) / share, before?.messages ?? Number.POSITIVE_INFINITY),
         runMs: Math.max(runMs, before?.runMs ?? 0),
       })
     }

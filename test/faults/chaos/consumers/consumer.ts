@@ -30,7 +30,8 @@ export interface Shift {
 }
 
 const BATCH_MS = 1_000
-const FIRST_ESTIMATE = 32
+/** The broker's first estimate of a window. While that is too small, it must grow at least once in this many jobs' time. */
+const ESTIMATE = { first: 32, jobsMax: 3 }
 
 /**
  * A subscriber that runs a {@link Worker} on each connection. It records how many messages it could have taken, however
@@ -57,6 +58,8 @@ export class Consumer extends Subscriber implements ConsumerRecord {
   readonly #pubrecsMs = new Map<number, number>()
   /** The latest wait for a PUBREL. The broker must commit the PUBREC first, and the message keeps its place in the window. */
   #releaseMs = 0
+  /** The most jobs that the current connection has held, and when it first held them. */
+  #granted = { jobs: 0, atMs: 0 }
 
   constructor(options: ConsumerOptions) {
     super({ ...options, ...options.plan, ackMsMax: 0 })
@@ -125,6 +128,7 @@ export class Consumer extends Subscriber implements ConsumerRecord {
     const worker = new Worker({ name, attempts, habits: this.#habits, around: this.around, crash: () => this.drop() })
     if (this.paused) worker.pause()
     this.#worker = worker
+    this.#granted = { jobs: 0, atMs: this.around.now() }
     const window = Math.min(windowMax, this.receiveMaximum)
     const subscribedMs = this.subscribed ? this.around.now() : NEVER
     this.shifts.push({ worker, plan, window, subscribedMs, confirmedMs: 0, stopped: false })
@@ -173,15 +177,22 @@ export class Consumer extends Subscriber implements ConsumerRecord {
     const atMs = this.around.now()
     const { workMs = 0, parallel = 1, batch = 1, forgets } = this.#habits
     const jobMs = typeof workMs === 'number' ? workMs : (workMs[0] + workMs[1]) / 2
-    // A consumer that runs more jobs in parallel than the first estimate, and states no window, waits for that to grow.
-    const isEstimated = this.#shift.window === UNSTATED && parallel > FIRST_ESTIMATE
-    const granted = isEstimated ? Math.max(FIRST_ESTIMATE, this.#worker!.heldMax) : this.#shift.window
-    const window = granted - (forgets === undefined ? 0 : 1)
     const [oldestPubrecMs = atMs] = this.#pubrecsMs.values()
     const exchangeMs = atMs - this.#pingMs + jobMs + Math.max(this.#releaseMs, atMs - oldestPubrecMs)
-    const windowMs = batch > window ? (exchangeMs + BATCH_MS) / window : exchangeMs / (window - (batch - 1))
-    const messages = this.#worker!.active ? CAPACITY_MS / Math.max(jobMs / parallel, windowMs) : 0
-    this.capacities.push({ atMs, messages, runMs: parallel > 1 ? jobMs : 0 })
+    const { active, heldMax } = this.#worker!
+    const capacityWith = (jobs: number): number => {
+      const window = jobs - (forgets === undefined ? 0 : 1)
+      const windowMs = batch > window ? (exchangeMs + BATCH_MS) / window : exchangeMs / (window - (batch - 1))
+      return active ? CAPACITY_MS / Math.max(jobMs / parallel, windowMs) : 0
+    }
+    if (heldMax > this.#granted.jobs) this.#granted = { jobs: heldMax, atMs }
+    const isOpening = this.#shift.window === UNSTATED && atMs - this.#granted.atMs < ESTIMATE.jobsMax * exchangeMs
+    this.capacities.push({
+      atMs,
+      messages: capacityWith(this.#shift.window),
+      ...(isOpening && parallel > ESTIMATE.first && { opening: capacityWith(Math.max(ESTIMATE.first, heldMax)) }),
+      runMs: parallel > 1 ? jobMs : 0,
+    })
     this.#shift.confirmedMs = this.#pingMs
     this.#probe()
   }

@@ -61,6 +61,7 @@ export class ConsumerWorkload {
     consumersOmittedPubacks: 0,
     droppedTooSlow: 0,
     droppedSlowMember: 0,
+    droppedOpening: 0,
     droppedCutOff: 0,
     droppedWithCleanSession: 0,
     deadLetters: 0,
@@ -227,6 +228,7 @@ export class ConsumerWorkload {
       deadLetters: this.#queues.flatMap(({ deadLetters }) => deadLetters).length,
       droppedWithCleanSession: verdicts.reduce((sum, { ended }) => sum + ended, 0),
       droppedTooSlow: verdicts.reduce((sum, { tooSlow }) => sum + tooSlow, 0),
+      droppedOpening: verdicts.reduce((sum, { opening }) => sum + opening, 0),
       droppedSlowMember: verdicts.reduce((sum, { slowMember }) => sum + slowMember, 0),
       droppedCutOff: verdicts.reduce((sum, { cutOff }) => sum + cutOff, 0),
     })
