@@ -25,7 +25,8 @@ export async function addDeadLetter(
   const stored = isOutbound ? message : { ...message, timestamp: message.timestamp || hlc.next(clock.now()) }
   const reason = isOutbound ? 'rejected' : 'unpublishable'
   // A limit would stall the connector, whose dead letters can only be retried through its backlog.
-  return await deadLetters.add(deadLetterKey(connector), stored, { ...letter, reason, context: kind })
+  await deadLetters.add(deadLetterKey(connector), stored, { ...letter, reason, context: kind })
+  return true
 }
 
 /** Appends a message or a client event to the queue of its partition. It gets a new id there. */

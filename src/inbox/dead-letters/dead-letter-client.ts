@@ -2,12 +2,11 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { gateClosed } from '../../cluster/feature-gates.ts'
 import type { Message } from '../../model/message.ts'
-import { NO_LIMIT } from '../../model/queue-limits.ts'
 import type { QueueFull } from '../../model/refusals.ts'
 import { ceilingRefusal, isStopped, type SpaceCeilings } from '../../model/space-ceiling.ts'
 import { backlogNameOf } from '../backlog/local-sizes.ts'
 import type { QueueReport } from '../backlog/types.ts'
-import type { FeedEntry, InboxKey, InboxLimits } from '../contract.ts'
+import type { FeedEntry, InboxKey } from '../contract.ts'
 import { readPartitions } from '../partitions/reports.ts'
 import { partitionStart, sequenceBase } from '../partitions/store/partitions.ts'
 import {
@@ -46,8 +45,6 @@ export interface NewDeadLetter {
   context?: string | undefined
   /** The queue ignores a second dead letter with this id for at least an hour, even if the first was retried or deleted. */
   id?: string | undefined
-  /** By default, there are none. */
-  limits?: Pick<InboxLimits, 'messagesMax' | 'bytesMax' | 'dropPolicy'>
 }
 
 /** Hands a dead letter back to its owner. INVALID_ARGUMENT concerns only this one, and any other error ends the retry. */
@@ -97,8 +94,8 @@ export class DeadLetterClient {
     return ceilingRefusal(tenant, own.name, ceiling.bytes === 0 ? ceiling.largest : own)
   }
 
-  /** Stores a message in a dead-letter queue, in call order. Returns false if the queue refuses it because of `limits`. */
-  async add(queue: InboxKey, message: Message, letter: NewDeadLetter): Promise<boolean> {
+  /** Stores a message in a dead-letter queue, in call order. */
+  async add(queue: InboxKey, message: Message, letter: NewDeadLetter): Promise<void> {
     if (!this.isEnabled) throw gateClosed('dead-letter-queues', 'Cannot store a dead letter yet')
     const { reason, cause, detail, context, id } = letter
     const failure = finalFailure({
@@ -110,9 +107,7 @@ export class DeadLetterClient {
     })
     const { qos, retain } = message
     const value = encodeEntry(message, { qos, retain, standing: false, subscriptionIds: [], failure })
-    const { messagesMax = NO_LIMIT, bytesMax = NO_LIMIT, dropPolicy } = letter.limits ?? {}
-    const fields = { value, messagesMax, bytesMax, dropsOldest: dropPolicy === 'oldest', ...(id && { id }) }
-    return (await propose(this.#ranges, { type: 'add-dead-letter', key: inboxKey(queue), ...fields })) === 'done'
+    await propose(this.#ranges, { type: 'add-dead-letter', key: inboxKey(queue), value, ...(id && { id }) })
   }
 
   /** Deletes a dead-letter queue with all its dead letters. */

@@ -150,9 +150,4 @@ export interface AddDeadLetter {
   value: Uint8Array
   /** The queue takes one dead letter with this id. */
   id: string | null
-  /** The limits of the queue. */
-  messagesMax: number
-  bytesMax: number
-  /** At its limits, the queue drops its oldest dead letters. Otherwise it refuses the new one. */
-  dropsOldest: boolean
 }

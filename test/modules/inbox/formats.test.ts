@@ -86,8 +86,8 @@ const commands: EachType<Command> = {
     '010001 2a 057400633100 01 ac02 02 09',
   ],
   'add-dead-letter': [
-    { type: 'add-dead-letter', key, value: Buffer.of(1, 2), id: 'a', messagesMax: 3, bytesMax: 300, dropsOldest: true },
-    '010001 45 057400633100 0e 0a020102 120161 1803 20ac02 2801',
+    { type: 'add-dead-letter', key, value: Buffer.of(1, 2), id: 'a' },
+    '010001 45 057400633100 07 0a020102 120161',
   ],
   'remove-dead-letters': [{ type: 'remove-dead-letters', key }, '010001 46 057400633100'],
   'begin-pause': [{ type: 'begin-pause', key }, '010001 31 057400633100'],

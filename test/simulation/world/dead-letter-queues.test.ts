@@ -78,13 +78,10 @@ test('dead letters are listed, reported as a problem, retried in order and delet
   expect(await damage()).toEqual([])
 })
 
-test('a queue takes an id once, observes the limits that it is given, and can be removed', async () => {
+test('a queue takes an id once, and can be removed', async () => {
   const { world, inbox, add, stored, problems, damage } = await setUp()
   await add([1, 2], { id: 'a' })
-  const limits = { messagesMax: 3, bytesMax: 1e6, dropPolicy: 'newest' } as const
-  expect(await add([3, 4, 5], { limits })).toEqual([true, true, false])
-  await add([6, 7], { limits: { ...limits, dropPolicy: 'oldest' } })
-  expect(await stored()).toEqual([4, 6, 7])
+  expect(await stored()).toEqual([1])
   expect(await damage()).toEqual([])
   await world.resolve(inbox().deadLetters.remove(key))
   expect([await stored(), await problems(), await damage()]).toEqual([[], [], []])

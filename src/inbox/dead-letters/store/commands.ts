@@ -57,8 +57,7 @@ function writeAdd(writer: BinaryWriter, command: AddDeadLetterCommand): void {
 }
 
 function readAdd(reader: RecordReader, key: Uint8Array): AddDeadLetterCommand {
-  const defaults = { value: NO_BYTES, messagesMax: 0, bytesMax: 0 }
-  return { type: 'add-dead-letter', key, ...defaults, ...readExtension(reader, 'AddDeadLetter') }
+  return { type: 'add-dead-letter', key, value: NO_BYTES, ...readExtension(reader, 'AddDeadLetter') }
 }
 
 function failEntries(txn: InboxTxn, command: MemberFailCommand): FailResponse {

@@ -12,7 +12,7 @@ import type { Keyed, Status } from '../../store/command.ts'
 import { partsBounds } from '../../store/schema.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
 import { nextIncarnation } from '../../timers/store/timers.ts'
-import { dropOldestDeadLetters, editDeadLetters, putDeadLetter } from './dead-letters.ts'
+import { editDeadLetters, putDeadLetter } from './dead-letters.ts'
 import type { AddDeadLetterCommand, DeadLettersCommand, DeadLettersResponse } from './types.ts'
 
 /** Returns the state of a dead-letter queue for a change, and creates it if necessary. */
@@ -23,16 +23,11 @@ export function openDeadLetterQueue(txn: InboxTxn, inbox: InboxState): QueueStat
   return queue
 }
 
-/** A full queue ignores the size of the new dead letter, so that one above the byte limit is not refused permanently. */
-export function addDeadLetter(txn: InboxTxn, command: AddDeadLetterCommand): 'done' | 'full' {
-  const { value, id, messagesMax, bytesMax, dropsOldest = false } = command
-  const inbox = txn.inbox(command.key)
+export function addDeadLetter(txn: InboxTxn, { key, value, id }: AddDeadLetterCommand): 'done' {
+  const inbox = txn.inbox(key)
   const queue = openDeadLetterQueue(txn, inbox)
-  queue.limits = { messagesMax, bytesMax, dropNewest: !dropsOldest, queueQos0: false }
   const dedup = id === undefined ? null : ({ publisher: id as InboxId, number: 1, keepsRecent: true } as const)
   if (dedup !== null && isRepeated(txn, inbox, queue, dedup)) return 'done'
-  if (dropsOldest) dropOldestDeadLetters(txn, { inbox, queue }, value.length)
-  else if (storedMessages(queue) >= messagesMax || storedBytes(queue) >= bytesMax) return 'full'
   if (dedup !== null) remember(txn, inbox, queue, dedup)
   appendDeadLetter(txn, inbox, queue, value)
   return 'done'

@@ -61,7 +61,7 @@ export function moveToDeadLetters(txn: InboxTxn, opened: GroupContext, sequence:
 }
 
 /** Makes space for a dead letter of this size. Above a lowered limit, it frees no more than the new one takes. */
-export function dropOldestDeadLetters(txn: InboxTxn, opened: DeadLetterContext, bytes: number): void {
+function dropOldestDeadLetters(txn: InboxTxn, opened: DeadLetterContext, bytes: number): void {
   const { inbox, queue, group } = opened
   const limits = group?.division ?? queue.limits
   const messagesMax = Math.max(limits.messagesMax, queue.deadLetters ?? 0)

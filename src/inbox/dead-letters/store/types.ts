@@ -30,9 +30,6 @@ export interface AddDeadLetterCommand extends Keyed {
   type: 'add-dead-letter'
   value: Uint8Array
   id?: string
-  messagesMax: number
-  bytesMax: number
-  dropsOldest?: boolean
 }
 
 /** Edits the dead letters with sequence numbers in [from, to] (feature gate `declared-groups`). */
