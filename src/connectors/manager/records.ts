@@ -13,7 +13,7 @@ import type { TenantId } from '../../model/ids.ts'
 import type { Connector, ConnectorDefinition, FormerRules } from '../contract.ts'
 import { redactDefinition, restoreDefinition } from '../definition.ts'
 import { kindOf } from '../kinds.ts'
-import { isBridge } from '../mqtt/definition.ts'
+import { isBridge, NO_SESSION_EXPIRY } from '../mqtt/definition.ts'
 import { NO_BACKLOG_LIMITS } from '../options.ts'
 
 export const CONNECTORS_SECTION = 'connectors'
@@ -31,8 +31,8 @@ export function recordKey(tenant: string, name: string): string {
   return `${tenant}/${name}`
 }
 
-/** The limits that releases up to 0.8.0 gave a backlog by default. */
-const FORMER_LIMITS = { 'backlog.messagesMax': 1_000_000, 'backlog.bytesMax': 1024 ** 3 }
+/** The limits that releases up to 0.8.0 gave a backlog, and a bridge's remote session, by default. */
+const FORMER_LIMITS = { 'backlog.messagesMax': 1_000_000, 'backlog.bytesMax': 1024 ** 3, sessionExpirySeconds: 604_800 }
 
 /** Returns the limits of a backlog by their configuration keys. */
 export function limitFieldsOf({ definition: { backlog } }: Pick<ConnectorRecord, 'definition'>) {
@@ -50,7 +50,10 @@ export function withoutFormerLimits(
     const field = `backlog.${limit}` as const
     if (fields.includes(field) && backlog[limit] === FORMER_LIMITS[field]) backlog[limit] = NO_BACKLOG_LIMITS[limit]
   }
-  return { ...definition, backlog }
+  const hasFormerExpiry = isBridge(definition) && definition.sessionExpirySeconds === FORMER_LIMITS.sessionExpirySeconds
+  const expiry = hasFormerExpiry &&
+    fields.includes('sessionExpirySeconds') && { sessionExpirySeconds: NO_SESSION_EXPIRY }
+  return { ...definition, backlog, ...expiry }
 }
 
 export const CONNECTOR_KIND: CatalogKind<ConnectorRecord> = {
@@ -60,7 +63,11 @@ export const CONNECTOR_KIND: CatalogKind<ConnectorRecord> = {
   tombstones: 'connectors-deleted',
   limit: 'connectorsMax',
   formerDefaults: FORMER_LIMITS,
-  limitsOf: limitFieldsOf,
+  limitsOf: ({ definition, declaredBy }) => ({
+    ...limitFieldsOf({ definition }),
+    // The expiry of a configured bridge follows its file.
+    ...(isBridge(definition) && declaredBy.length === 0 && { sessionExpirySeconds: definition.sessionExpirySeconds }),
+  }),
   tombstoneOf(record) {
     return { ...record, definition: redactDefinition(record.definition) as ConnectorDefinition, formerRules: undefined }
   },

@@ -3,6 +3,9 @@ import type { OptionTable, OptionValues } from '../../base/options/option.ts'
 import { isShared, isValidTopicFilter } from '../../model/topic.ts'
 import { type CommonOptions, type DefinitionProblem, OUT_RULE_OPTIONS, RULES_MAX, TLS_OPTIONS } from '../options.ts'
 
+/** The Session Expiry Interval of a session that never expires (MQTT 5.0 3.1.2.11.2). */
+export const NO_SESSION_EXPIRY = 0xffff_ffff
+
 const ADDRESSES_MAX = 8
 const SCHEMES = ['mqtt:', 'mqtts:', 'ws:', 'wss:']
 
@@ -64,13 +67,13 @@ export const MQTT_OPTIONS = {
   },
   sessionExpirySeconds: {
     type: 'integer',
-    default: 604_800,
+    default: NO_SESSION_EXPIRY,
     min: 0,
-    max: 0xffff_ffff,
+    max: NO_SESSION_EXPIRY,
     unit: 'seconds',
     retains: true,
     sentence:
-      'Session Expiry Interval on the remote broker (MQTT 5): how long it queues inbound messages while the bridge is disconnected.',
+      'Session Expiry Interval on the remote broker (MQTT 5): how long it queues inbound messages while the bridge is disconnected. The highest value means no expiry.',
   },
   inFlightMax: {
     type: 'integer',

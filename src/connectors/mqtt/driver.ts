@@ -143,7 +143,7 @@ function reportSession(context: Context, { clientId, cleanStart }: SessionFields
   if (!cleanStart && granted < requested) {
     context.warn(
       'Remote broker shortened the session expiry',
-      `The remote broker keeps inbound messages for only ${granted} s while the bridge is disconnected, but sessionExpirySeconds is ${requested}`,
+      `The remote broker keeps inbound messages for only ${granted} s while the bridge is disconnected. Raise its limit, or accept it with sessionExpirySeconds: ${granted}`,
     )
   }
   const isKept = !cleanStart && (protocol !== 5 || requested > 0)

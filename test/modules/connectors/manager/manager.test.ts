@@ -242,6 +242,22 @@ describe('connectors from the configuration', () => {
   })
 })
 
+test('a bridge of an earlier release loses the default session expiry, but keeps a chosen one', async () => {
+  cluster = new FakeCluster(['lifted-limits'])
+  const control = cluster.start('n1')
+  const bridge = { type: 'mqtt', url: 'mqtt://127.0.0.1', in: [{ filter: 'a' }] }
+  const create = (name: string, options: object) => control.create(TENANT, name, { ...bridge, ...options })
+  await create('former', { sessionExpirySeconds: 604_800 })
+  await create('short', { sessionExpirySeconds: 60 })
+  cluster.apply({ type: 'gate', gate: 'lifted-limits' })
+  await cluster.run()
+  await create('chosen', { sessionExpirySeconds: 604_800 })
+  await create('new', {})
+  await cluster.run()
+  const expiries = control.known().map(({ name, definition }) => [name, definition.sessionExpirySeconds])
+  expect(Object.fromEntries(expiries)).toEqual({ former: 0xffffffff, short: 60, chosen: 604_800, new: 0xffffffff })
+})
+
 test('a backlog of an earlier release loses the default limits, but keeps chosen ones', async () => {
   cluster = new FakeCluster(['lifted-limits'])
   const control = cluster.start('n1')

@@ -397,7 +397,7 @@ describe('inbound', () => {
     )
     const { open, warnings } = bridge({ url: peer.url, in: [{ filter: 'a' }] })
     await open()
-    expect(warnings).toEqual([expect.stringMatching(/only 60 s .* 604800/)])
+    expect(warnings).toEqual([expect.stringMatching(/only 60 s .* sessionExpirySeconds: 60/)])
   })
 
   test('the default client id is the one of earlier releases', async () => {
