@@ -325,8 +325,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: Connector {{ $labels.connector }} of tenant {{ $labels.tenant }} is not connected
-          do: '`flockmq connectors show` has the last error. Outbound messages are queued until the backlog is full.'
+          summary: Connector {{ $labels.connector }} of tenant {{ $labels.tenant }} is not delivering
+          do: '`flockmq connectors show` has the last error. Outbound messages are queued meanwhile.'
       - alert: FlockmqConnectorStalled
         # The connection state is ignored, because the external system can stay connected and stop acknowledging.
         expr: >-

@@ -297,6 +297,11 @@ export interface PartitionQueue {
    * a time. Rejects once the queue is closed or another owner has taken it over.
    */
   read(messagesMax: number, bytesMax: number): Promise<OutboundMessage[]>
+  /**
+   * Returns the last message of the queue, or one shortly before it, without counting it as read. Returns null if the queue
+   * is empty, or has shrunk during the call.
+   */
+  peekNewest(): Promise<OutboundMessage | null>
   /** Acknowledges the next `count` messages in the order in which they were read, which removes them from the queue. */
   acknowledge(count: number): void
   /**

@@ -120,7 +120,7 @@ export const COMMON_OPTIONS = {
     type: 'boolean',
     default: true,
     sentence:
-      'Whether further rejected messages stay queued until a success or the end of a pause, up to 1,000 of them, so that a short outage of the external system causes only one dead letter.',
+      'Whether further rejected messages stay queued until a success or the end of a pause, so that an outage of the external system causes few dead letters.',
   },
 } as const satisfies OptionTable
 

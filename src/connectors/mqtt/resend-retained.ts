@@ -132,6 +132,10 @@ class ResendingQueue implements PartitionQueue {
     }
   }
 
+  peekNewest(): Promise<OutboundMessage | null> {
+    return this.#queue.peekNewest()
+  }
+
   acknowledge(count: number): void {
     for (let left = count; left > 0;) {
       const batch = this.#unacknowledged.peek()!

@@ -97,6 +97,18 @@ export class InboxPartitionQueue implements PartitionQueue {
     }
   }
 
+  async peekNewest(): Promise<OutboundMessage | null> {
+    const { inbox } = this.#parts
+    const { owner } = this.#attached!
+    const first = this.#unacknowledged.peek() ?? this.#unread.peek()?.sequence
+    const backlog = await inbox.connectors.backlog(owner)
+    if (first === undefined || backlog === null) return null
+    // Sequence numbers have gaps only where messages have expired.
+    const last = first + backlog.messages - 1
+    const { entries } = await inbox.peek(owner, { after: last - 1, limit: 1, bytesMax: 1 })
+    return entries[0]?.message ? this.#outboundOf(entries[0]) : null
+  }
+
   acknowledge(count: number): void {
     if (this.#ended !== null) return
     assert(count <= this.#unacknowledged.length, 'Only messages that were read can be acknowledged')
@@ -128,16 +140,19 @@ export class InboxPartitionQueue implements PartitionQueue {
     const messages: OutboundMessage[] = []
     let bytes = 0
     while (this.#unread.length > 0 && messages.length < messagesMax) {
-      const { sequence, standing } = this.#unread.peek()!
-      const message = this.#unread.peek()!.message!
-      if (messages.length > 0 && bytes + message.payload.length > bytesMax) break
+      const entry = this.#unread.peek()!
+      bytes += entry.message!.payload.length
+      if (messages.length > 0 && bytes > bytesMax) break
       this.#unread.shift()
-      bytes += message.payload.length
-      this.#unacknowledged.push(sequence)
-      const timeMs = civilOfTimestamp(this.#parts.clock, message.timestamp)
-      messages.push({ id: this.#idPrefix + sequence, kind: standing ? 'event' : 'message', timeMs, message })
+      this.#unacknowledged.push(entry.sequence)
+      messages.push(this.#outboundOf(entry))
     }
     return messages
+  }
+
+  #outboundOf({ sequence, standing, message }: FeedEntry): OutboundMessage {
+    const timeMs = civilOfTimestamp(this.#parts.clock, message!.timestamp)
+    return { id: this.#idPrefix + sequence, kind: standing ? 'event' : 'message', timeMs, message: message! }
   }
 
   #lose(cause: string): void {

@@ -12,7 +12,7 @@ import type { Connector } from '../contract.ts'
 
 /** The node components that the connectors' message queues depend on. */
 export interface QueueParts {
-  inbox: Pick<Inbox, 'connectors' | 'fullQueues' | 'open' | 'detach' | 'insert' | 'lease'> & {
+  inbox: Pick<Inbox, 'connectors' | 'fullQueues' | 'open' | 'detach' | 'insert' | 'lease' | 'peek'> & {
     deadLetters: Pick<DeadLetterClient, 'isEnabled' | 'add' | 'ceilingRefusal'>
   }
   dist: Pick<Dist, 'change'>

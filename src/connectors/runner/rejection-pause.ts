@@ -18,10 +18,11 @@ export interface Refused<Entry> {
  *
  * 1. It offers the oldest held message again, as the *trial*. If that is refused after the pause, it becomes a dead letter, and
  *    a longer pause begins.
- * 2. It offers each message that was published before the round, once. Only that tells an outage from a run of bad messages.
+ * 2. It offers each message that was published before the round, once, as far as it may read ahead. If it may read no further, it
+ *    offers the newest message of the queue instead, as the *sample*. Only later messages tell an outage from a run of bad ones.
  *
  * The next round follows after a backoff, or after `ROUND_MS` if a new message waits. After any success, the held messages get
- * a last offer, and those that are refused again become dead letters.
+ * a last offer, and those that are refused again become dead letters. After an accepted sample, so do the rest of that run.
  */
 export class RejectionPause<Entry extends object> {
   readonly #retry: ConnectorDefinition['retry']
@@ -45,6 +46,9 @@ export class RejectionPause<Entry extends object> {
   #publishedMsMax = 0
   /** When the message that waits for the next round was published, or null if none waits. */
   #waitingPublishedMs: number | null = null
+  #hasSampled = false
+  /** The refused messages that were published up to this time are bad, because a later sample was accepted. */
+  #badUpToMs = Number.NEGATIVE_INFINITY
   /** The length of the latest pause, or 0 if a message was accepted since it began. */
   #pauseMs = 0
   #untilMs = Number.NEGATIVE_INFINITY
@@ -58,19 +62,19 @@ export class RejectionPause<Entry extends object> {
     this.#onDue = onDue
   }
 
-  /** True once a trial was refused, or more messages were refused than can be held. */
+  /** True once a trial was refused, or as many messages were refused as can be held. */
   get isPaused(): boolean {
     return this.#isPaused
   }
 
   /** Whether an accepted message must be reported to {@link accepted}. */
   get awaitsSuccess(): boolean {
-    return this.#pauseMs > 0 || this.#state === 'ending'
+    return this.#pauseMs > 0 || this.#state === 'ending' || this.#badUpToMs >= 0
   }
 
   /** Returns whether the message becomes a dead letter now. Otherwise it is held. */
-  refused(refused: Refused<Entry>, sentAtMs: number): boolean {
-    if (this.#state === 'ending' || this.#lastOffers.has(refused.entry)) return true
+  refused(refused: Refused<Entry>, sentAtMs: number, publishedMs: number): boolean {
+    if (this.#state === 'ending' || this.#lastOffers.has(refused.entry) || publishedMs <= this.#badUpToMs) return true
     const isDead = sentAtMs >= this.#untilMs
     const isTrial = refused.entry === this.#trial
     if (isDead) {
@@ -87,11 +91,15 @@ export class RejectionPause<Entry extends object> {
   accepted(entry: Entry): boolean {
     const isAhead = this.#held.length > 0 && entry !== this.#trial
     if (isAhead) this.#ahead.push(entry)
-    this.#pauseMs = 0
-    this.#untilMs = Number.NEGATIVE_INFINITY
-    this.#isPaused = false
-    this.#endRounds(this.#held.length > 0 ? 'ending' : 'off')
+    this.#endPause()
+    this.#badUpToMs = Number.NEGATIVE_INFINITY
     return isAhead
+  }
+
+  /** Ends the pause, because the remote system has accepted a sample that was published at this time. */
+  acceptedSample(publishedMs: number): void {
+    this.#endPause()
+    this.#badUpToMs = publishedMs
   }
 
   /** Reports a message that has left the queue without a verdict on the remote system, for example by its expiry. */
@@ -103,12 +111,17 @@ export class RejectionPause<Entry extends object> {
     else this.#endRounds('off')
   }
 
-  /** Gives up the oldest held message if it keeps the sender from reading on. The caller must make it a dead letter. */
-  takeBlocking(isBlocking: (entry: Entry) => boolean): Refused<Entry> | null {
-    if (this.#state !== 'sending' || !isBlocking(this.#held[0]!.entry)) return null
+  /** The oldest held message, during step 2 of a round. */
+  get oldest(): Entry | undefined {
+    return this.#state === 'sending' ? this.#held[0]!.entry : undefined
+  }
+
+  /** Reports that the sender may read no further. Returns true if it should now offer this round's sample. */
+  takeSampleTurn(): boolean {
+    const isDue = !this.#hasSampled
     this.#isPaused = true
-    if (this.#held.length === 1) this.#endRounds('off')
-    return this.#held.shift()!
+    this.#hasSampled = true
+    return isDue
   }
 
   /** Returns the trial or the last offer, if one is due. Call it while no batch is in flight, and send `held` next. */
@@ -143,11 +156,19 @@ export class RejectionPause<Entry extends object> {
     this.#cancelTimer?.()
   }
 
+  #endPause(): void {
+    this.#pauseMs = 0
+    this.#untilMs = Number.NEGATIVE_INFINITY
+    this.#isPaused = false
+    this.#endRounds(this.#held.length > 0 ? 'ending' : 'off')
+  }
+
   /** Begins step 2 of a round, or ends the rounds if no message is held. */
   #beginRound(): void {
     if (this.#held.length === 0) return this.#endRounds('off')
     this.#trial = null
     this.#state = 'sending'
+    this.#hasSampled = false
     this.#roundStartMs = this.#clock.monotonic()
     // The waiting message may have its time from a node whose clock is ahead.
     this.#publishedMsMax = Math.max(this.#clock.now(), this.#waitingPublishedMs ?? 0)

@@ -31,8 +31,8 @@ const WINDOW_MESSAGES_MAX = 16_384
 const WINDOW_BYTES_MAX = 64 * 1024 * 1024
 
 /**
- * How far the sender reads past a message that a {@link RejectionPause} holds, before that becomes a dead letter. Both are well
- * below what a partition's queue hands out without an acknowledgement, so a held message never blocks the ones behind it.
+ * How far the sender reads past a message that a {@link RejectionPause} holds. Both are well below what a partition's queue
+ * hands out without an acknowledgement, so the sender reaches them and offers a sample instead of waiting for a read.
  */
 const LOOK_AHEAD_MESSAGES = 1_000
 const LOOK_AHEAD_BYTES = 4 * 1024 * 1024
@@ -40,7 +40,7 @@ const LOOK_AHEAD_BYTES = 4 * 1024 * 1024
 /** A message that fails alone is only retried for this many times `retry.delayMsMax`, before probes are sent. */
 const GRACE_DELAYS = 3
 
-const PAUSE_REMEDY = 'Repair that system, and retry the dead letters'
+const PAUSE_REMEDY = 'Repair that system. If the messages are at fault, set deadLetterPause: false'
 
 export interface SenderListener {
   /** Called when the connector's remote system has responded to a batch of messages. */
@@ -64,8 +64,11 @@ interface Entry {
 
 interface Batch {
   readonly entries: Entry[]
-  /** True for a message that is sent ahead of a {@link Suspect}. It also keeps its place among the unsent batches. */
-  readonly isProbe: boolean
+  /**
+   * A `probe` is sent ahead of a {@link Suspect}, and a `sample` ahead of the messages that a {@link RejectionPause} holds. Both
+   * also keep their place among the other messages.
+   */
+  readonly purpose: 'delivery' | 'probe' | 'sample'
   readonly sentAtMs: number
   results: readonly SendResult[] | null
 }
@@ -103,6 +106,8 @@ export class Sender {
    * its topic is delivered after it, so that the newest message of a topic still arrives last.
    */
   readonly #sentAhead = new Set<Entry>()
+  /** The id of an accepted sample that is still unread, and is the last message that was accepted. */
+  #sampleId: string | null = null
   #connection: RemoteConnection | null = null
   #wasPaused = false
   #isReading = false
@@ -137,7 +142,7 @@ export class Sender {
     this.#probe = null
     this.#connection = connection
     if (probe === null) this.#pump()
-    else void this.#send(connection, [probe], true)
+    else void this.#send(connection, [probe], 'probe')
   }
 
   /** Returns the unsent messages, and starts to read more from the queue. */
@@ -152,8 +157,9 @@ export class Sender {
     this.#probe = null
     const batch = this.#inFlight[0]
     if (batch === undefined) return
-    const { entries, isProbe } = batch
-    if (isProbe) return this.#suspect?.probed(entries[0]!.outbound, false, this.#options.clock.monotonic())
+    const { entries, purpose } = batch
+    if (purpose === 'sample') return
+    if (purpose === 'probe') return this.#suspect?.probed(entries[0]!.outbound, false, this.#options.clock.monotonic())
     const isTimeout = error instanceof BrokerError && error.code === 'TIMEOUT'
     this.#batchSize.failed(entries.length, isTimeout)
     if (entries.length === 1 && this.#connection?.mayBeCausedByMessage?.(error)) {
@@ -167,7 +173,7 @@ export class Sender {
    */
   detach(): void {
     this.#connection = null
-    this.#unsent = [...this.#inFlight.flatMap(({ entries, isProbe }) => (isProbe ? [] : [entries])), ...this.#unsent]
+    this.#unsent.unshift(...this.#inFlight.flatMap(({ entries, purpose }) => (purpose === 'delivery' ? [entries] : [])))
     this.#inFlight = []
     this.#restartTimeout()
     this.#cancelRateWait?.()
@@ -231,23 +237,22 @@ export class Sender {
       const connection = this.#connection
       if (connection === null || this.#cancelRateWait !== null) return
       const { limits } = connection
-      if (this.#inFlight.length >= limits.batchesMax) return
+      if (this.#inFlight.length >= limits.batchesMax || this.#inFlight[0]?.purpose === 'sample') return
       const isIdle = this.#inFlight.length === 0
       if (isIdle) this.#queueResends()
       // The responses decide which of the messages that were sent ahead must be repeated.
       else if (this.#sentAhead.size > 0) return
-      const publishedMs = hlcToMs(this.#unsent[0]?.[0]?.outbound.message.timestamp ?? 0)
-      if (!this.#pause.admitBatch(isIdle, publishedMs)) return
+      if (!this.#pause.admitBatch(isIdle, publishedMsOf(this.#unsent[0]?.[0]))) return
       const sizeMax = Math.min(limits.messagesMax, this.#batchSize.messagesMax)
       const messagesMax = Math.min(sizeMax, this.#messageRate.burst, WINDOW_MESSAGES_MAX)
       const bytesMax = Math.min(limits.bytesMax, this.#byteRate.burst, WINDOW_BYTES_MAX)
       if (this.#unsent.length === 0) {
-        this.#rejectBlocking()
-        void this.#read(messagesMax, bytesMax)
+        if (!this.#isAtLookAhead()) void this.#read(messagesMax, bytesMax)
+        else if (isIdle && this.#pause.takeSampleTurn()) void this.#offerSample()
         return
       }
       const entries = this.#takeBatch(messagesMax, bytesMax)
-      if (entries.length > 0) void this.#send(connection, entries, false)
+      if (entries.length > 0) void this.#send(connection, entries, 'delivery')
     }
   }
 
@@ -263,18 +268,25 @@ export class Sender {
     this.#unsent.unshift(held)
   }
 
-  /** Makes dead letters of the held messages that are beyond the look-ahead. */
-  #rejectBlocking(): void {
-    for (;;) {
-      const refused = this.#pause.takeBlocking(this.#isBlocking)
-      if (refused === null) return
-      this.#reject(refused.entry, refused.rejection)
-      if (!this.#wasPaused) this.#reportProgress()
-    }
+  #isAtLookAhead(): boolean {
+    const held = this.#pause.oldest
+    if (held === undefined) return false
+    return (
+      this.#readMessages - held.index > LOOK_AHEAD_MESSAGES || this.#readBytes - held.offsetBytes > LOOK_AHEAD_BYTES
+    )
   }
 
-  readonly #isBlocking = ({ index, offsetBytes }: Entry): boolean =>
-    this.#readMessages - index > LOOK_AHEAD_MESSAGES || this.#readBytes - offsetBytes > LOOK_AHEAD_BYTES
+  /** Sends the newest message of the queue, unless the sender has read it already or has moved on meanwhile. */
+  async #offerSample(): Promise<void> {
+    if (!this.#wasPaused) this.#reportProgress()
+    // If the query fails, the next round repeats it.
+    const outbound = await this.#queue.peekNewest().catch(() => null)
+    const isIdle = this.#inFlight.length + this.#unsent.length === 0
+    if (outbound === null || this.#connection === null || !isIdle || !this.#isAtLookAhead()) return
+    const sample = { outbound, isDone: false, index: 0, offsetBytes: 0 }
+    const isRead = [...this.#window].some((entry) => entry.outbound.id === outbound.id)
+    if (!isRead && !isExpired(sample, this.#options.clock.now())) await this.#send(this.#connection, [sample], 'sample')
+  }
 
   async #read(messagesMax: number, bytesMax: number): Promise<void> {
     if (this.#isReading || this.#window.length >= WINDOW_MESSAGES_MAX || this.#windowBytes >= WINDOW_BYTES_MAX) return
@@ -290,6 +302,11 @@ export class Sender {
     const entries: Entry[] = []
     for (const outbound of messages) {
       const entry = { outbound, isDone: false, index: this.#readMessages++, offsetBytes: this.#readBytes }
+      if (outbound.id === this.#sampleId) {
+        // At the start of a batch, the sample is not sent again.
+        this.#sentAhead.add(entry)
+        if (entries.length > 0) this.#unsent.push(entries.splice(0))
+      }
       const { topic, payload, properties } = outbound.message
       this.#readBytes += topic.length + payload.length + properties.length
       entries.push(entry)
@@ -354,8 +371,8 @@ export class Sender {
     return entries.filter((entry) => !entry.isDone)
   }
 
-  async #send(connection: RemoteConnection, entries: Entry[], isProbe: boolean): Promise<void> {
-    const batch: Batch = { entries, isProbe, sentAtMs: this.#options.clock.monotonic(), results: null }
+  async #send(connection: RemoteConnection, entries: Entry[], purpose: Batch['purpose']): Promise<void> {
+    const batch: Batch = { entries, purpose, sentAtMs: this.#options.clock.monotonic(), results: null }
     if (this.#inFlight.push(batch) === 1) this.#restartTimeout()
     try {
       const results = await connection.send(entries.map((entry) => entry.outbound))
@@ -377,8 +394,9 @@ export class Sender {
     this.#pump()
   }
 
-  #apply({ entries, isProbe, sentAtMs, results }: Batch): void {
-    if (isProbe) return this.#applyProbe(entries[0]!, results![0] === null)
+  #apply({ entries, purpose, sentAtMs, results }: Batch): void {
+    if (purpose === 'probe') return this.#applyProbe(entries[0]!, results![0] === null)
+    if (purpose === 'sample') return this.#applySample(entries[0]!, results![0]!)
     this.#batchSize.succeeded(entries.length, this.#options.clock.monotonic() - sentAtMs)
     const deferred: Entry[] = []
     for (let i = 0; i < entries.length; i++) {
@@ -387,6 +405,7 @@ export class Sender {
       if (result === null) {
         const isAhead = this.#pause.awaitsSuccess && this.#pause.accepted(entry)
         if (!isAhead) this.#markSent(entry)
+        this.#sampleId = null
         if (this.#sentAhead.size > 0) this.#resendProbesOf(entry.outbound.message.topic)
       } else if (result === 'deferred') {
         deferred.push(entry)
@@ -410,6 +429,13 @@ export class Sender {
     this.#sentAhead.add(probe)
   }
 
+  #applySample(sample: Entry, result: SendResult): void {
+    if (result === 'deferred') void this.#send(this.#connection!, [sample], 'sample')
+    if (result !== null) return
+    this.#sampleId = sample.outbound.id
+    this.#pause.acceptedSample(publishedMsOf(sample))
+  }
+
   #resendProbesOf(topic: string): void {
     for (const probe of this.#sentAhead) if (probe.outbound.message.topic === topic) this.#sentAhead.delete(probe)
   }
@@ -421,7 +447,7 @@ export class Sender {
 
   #refuse(entry: Entry, rejection: Rejection, sentAtMs: number): void {
     renew(entry)
-    if (this.#pause.refused({ entry, rejection }, sentAtMs)) return this.#reject(entry, rejection)
+    if (this.#pause.refused({ entry, rejection }, sentAtMs, publishedMsOf(entry))) return this.#reject(entry, rejection)
     if (!this.#pause.isPaused) return
     const problem = `Paused, because the external system rejects every message: ${rejection.rejected}. ${PAUSE_REMEDY}`
     this.#options.status.warn('Connector paused: the external system rejects every message', problem)
@@ -467,6 +493,10 @@ export class Sender {
 /** Prepares a message to be offered again. A driver may remember the outcome of the old object. */
 function renew(entry: Entry): void {
   entry.outbound = { ...entry.outbound }
+}
+
+function publishedMsOf(entry: Entry | undefined): number {
+  return hlcToMs(entry?.outbound.message.timestamp ?? 0)
 }
 
 function isExpired(entry: Entry, nowMs: number): boolean {

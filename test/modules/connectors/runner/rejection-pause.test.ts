@@ -87,19 +87,60 @@ test('a success during the pause makes the held messages dead letters', async ()
   expect([dead(), target.accepted, runner.status().state]).toEqual([[1, 2, 3], [4], 'connected'])
 })
 
-test.each([
-  [2_500, 3, 1_500],
-  [20, 1_000_000, 16],
-])('a good message behind %i bad ones of %i bytes is not delayed', async (count, bytes, beyondLookAhead) => {
+const RUNS = [
+  [2_500, 3],
+  [20, 1_000_000],
+]
+
+test.each(RUNS)('a good message behind %i bad ones of %i bytes is not delayed', async (count, bytes) => {
+  const { queues, driver, target, run, add, dead } = rig()
+  driver.limits = { messagesMax: 100, bytesMax: 1_000_000, batchesMax: 1 }
+  add([...Array(count).fill('bad'.padEnd(bytes)), 'a'])
+  await run(0)
+  expect([dead(), target.accepted, queues.acknowledged]).toEqual([from(1, count), [count + 1], count + 1])
+})
+
+test.each(RUNS)('a paused connector finds a good message behind %i bad ones of %i bytes', async (count, bytes) => {
   const { queues, driver, runner, target, run, add, dead } = rig()
   driver.limits = { messagesMax: 100, bytesMax: 1_000_000, batchesMax: 1 }
   add(Array(count).fill('bad'.padEnd(bytes)))
-  await run(0)
-  expect([target.offered, queues.acknowledged, runner.status().state]).toEqual([count, beyondLookAhead, 'retrying'])
-  await run(250)
+  await run(30_000)
+  expect([dead(), runner.status().state]).toEqual([[1], 'retrying'])
   add(['a'])
-  await run(1_000)
+  await run(10_000)
   expect([dead(), target.accepted, queues.acknowledged]).toEqual([from(1, count), [count + 1], count + 1])
+  expect(runner.status()).toMatchObject({ state: 'connected', sent: 1 })
+})
+
+test.each([1, 3])('an outage of any size leaves the backlog queued: %i batches in flight', async (batchesMax) => {
+  const { queues, driver, runner, target, run, add, dead } = rig()
+  driver.limits = { messagesMax: 100, bytesMax: 1_000_000, batchesMax }
+  target.isDown = true
+  for (let i = 0; i < 600; i++) {
+    add(Array(50).fill('a'))
+    await run(1_000, 1_000)
+  }
+  expect([dead(), runner.status().state]).toEqual([[1, 2, 3, 4], 'retrying'])
+  expect(target.offered).toBeLessThan(1_700)
+  target.isDown = false
+  await run(11_000)
+  expect([dead(), target.accepted, queues.acknowledged]).toEqual([[1, 2, 3, 4], from(5, 30_000), 30_000])
+})
+
+test('an outage that ends just before a sample costs no dead letter, and the next one pauses again', async () => {
+  const { queues, driver, target, respond, run, add, dead } = rig()
+  driver.limits = { messagesMax: 100, bytesMax: 1_000_000, batchesMax: 1 }
+  target.isDown = true
+  add(Array(5_000).fill('a'))
+  for (await settle(); driver.pending[0]!.messages[0]!.id !== '5000'; await settle()) respond()
+  target.isDown = false
+  for (; target.accepted.length < 2_000; await settle()) respond()
+  target.isDown = true
+  await run(5_000)
+  target.isDown = false
+  await run(11_000)
+  expect([dead().length, queues.acknowledged]).toEqual([2, 5_000])
+  expect(target.accepted).toEqual([5_000, ...from(1, 5_000).filter((id) => !dead().includes(id))])
 })
 
 test.each([1, 3])(
@@ -135,7 +176,8 @@ test.each(seeds(60, 10))('under random outages, each message is delivered or sto
   driver.limits = { messagesMax: 1 + random.below(5), bytesMax: 1_000, batchesMax: 1 + random.below(3) }
   const hasFaults = seed % 2 === 0
   const steps = [
-    () => add([random.below(3) === 0 ? 'bad' : 'a']),
+    // With large messages, the sender reaches its look-ahead.
+    () => add([(random.below(3) === 0 ? 'bad' : 'a').padEnd(seed % 3 === 0 ? 1_500_000 : 0)]),
     respond,
     respond,
     () => clock.advance(random.below(600)),

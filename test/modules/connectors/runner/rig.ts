@@ -78,6 +78,7 @@ export class FakeQueues implements Pick<ConnectorQueues, 'open' | 'publish' | 'a
         next += batch.length
         return batch
       },
+      peekNewest: async () => this.messages.at(-1) ?? null,
       acknowledge: (count) => {
         if (isClosed || this.acknowledged + count > next) throw new Error('Invalid acknowledgement')
         this.acknowledged += count
