@@ -145,6 +145,8 @@ export const FEATURE_GATES = {
   'offline-members': '0.9.0',
   /** Adds the records of the console's sessions to the table `markers`. */
   'console-sessions': '0.9.0',
+  /** A role `default` that is not stored allows nothing. An older node would grant full access. */
+  'default-role': '0.9.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

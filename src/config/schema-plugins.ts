@@ -54,7 +54,7 @@ export const PLUGIN_OPTIONS = {
         type: 'group',
         reload: 'always',
         sentence:
-          'A user that is created at the first start of a cluster. An edited hash sets its password, and an edited name creates another user. It never revives a deleted user, or replaces a password that a command set.',
+          'A user that is created at the first start of a cluster, with the role `first-user`, which allows # and the topics of the broker. An edited hash sets its password, and an edited name creates another user. It never revives a deleted user, or replaces a password that a command set.',
         options: {
           name: {
             type: 'string',
@@ -73,6 +73,13 @@ export const PLUGIN_OPTIONS = {
             absent: 'no role is created',
             sentence:
               "Name of a role for back ends, which is created in the user's tenant. It allows #, and has no limits.",
+          },
+          deviceRole: {
+            type: 'string',
+            default: null,
+            absent: 'no role is created',
+            sentence:
+              "Name of a role for devices, which is created in the user's tenant. It allows publishing to devices/%u/#, and subscribing to commands/%u/#.",
           },
         },
       },

@@ -13,6 +13,7 @@ import { createDeparture, evictWhenSlow } from '../services/maintenance/wiring.t
 import { type NodeSpace, startSpace } from '../services/space/wiring.ts'
 import { followRecords } from '../services/tenants/records.ts'
 import { openTraffic } from '../services/traffic/wiring.ts'
+import { withFormerDefault } from '../services/users/default-role.ts'
 import type { LeveledLogger } from '../telemetry/logging.ts'
 import { memberNameLogger } from '../telemetry/member-name-logger.ts'
 import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
@@ -222,7 +223,7 @@ export class BrokerNode implements NodeParts {
     const { metaSettings: meta, meta: local, clusterSettings: nodes, records } = this.ranges
     followRecords(local, plugins.settings, log)
     nodes.shareTenantsWith(plugins.settings)
-    plugins.attachRecords(records)
+    plugins.attachRecords(withFormerDefault(records, local))
     return new StoredSettings({
       meta,
       local,

@@ -1,4 +1,5 @@
 /** The manual's rolling restart, behind real load balancers, with client libraries that reconnect as they do by default. */
+
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -7,6 +8,7 @@ import { expect, onTestFinished, test } from 'vitest'
 import { PAHO, Program, skips } from '../clients/libraries/programs.ts'
 import { using } from '../support/fleet.ts'
 import { freePorts } from '../support/free-ports.ts'
+import { ALLOW_ALL } from '../support/roles.ts'
 import { until } from '../support/wait.ts'
 import { type Balancer, composeHaproxy, lacks, leastConnNginx, runBalancer, stickyHaproxy } from './balancers.ts'
 
@@ -42,6 +44,7 @@ async function restartBehind(balancer: Balancer, workers: number, isSticky: bool
       await fleet.ready()
       await fleet.replicated(3)
       await fleet.gatesOpen()
+      await nodes[0]!.call('PUT', '/tenants/default/roles/default', ALLOW_ALL)
       await nodes[0]!.call('POST', '/tenants/default/users', { name: LOGIN.username, password: LOGIN.password })
       for (const node of nodes) await until(() => node.call('GET', `/tenants/default/users/${LOGIN.username}`))
       const [port, apiPort] = (await freePorts(2)) as [number, number]

@@ -29,6 +29,8 @@ export interface FirstUserOptions {
   tenantFromUser?: boolean
   /** The name of a role for back ends, which is created with the user. */
   backendRole?: string | null
+  /** The name of a role for devices, which is created with the user. */
+  deviceRole?: string | null
   report?: (change: FirstUserChange) => void
 }
 
@@ -53,6 +55,16 @@ export interface FirstUserEdit {
 export { FIRST_USER_MARKER }
 
 export const BACKEND_RULES: Role['rules'] = [{ effect: 'allow', action: 'both', topics: ['#'] }]
+const DEVICE_RULES: Role['rules'] = [
+  { effect: 'allow', action: 'publish', topics: ['devices/%u/#'] },
+  { effect: 'allow', action: 'subscribe', topics: ['commands/%u/#'] },
+]
+/** The first user's role. It is not named `admin`, which an identity provider's tokens may claim for other reasons. */
+const OWN_ROLE = 'first-user'
+/** `#` does not match the broker's own topics. */
+const OWN_RULES: Role['rules'] = [
+  { effect: 'allow', action: 'both', topics: ['#', '$SYS/#', '$events/#', '$presence/#', '$sparkplug/#'] },
+]
 
 const RETRY_MS = 100
 /**
@@ -65,6 +77,9 @@ const WARN_MS = 30_000
 export function checkFirstUser(options: FirstUserOptions): string[] {
   const { name, passwordHash } = options
   if ((name === null) !== (passwordHash === null)) return ['set both name and passwordHash, or neither']
+  const roles = [options.backendRole, options.deviceRole, OWN_ROLE].filter(Boolean)
+  if (new Set(roles).size < roles.length)
+    return [`backendRole and deviceRole must differ from each other and from "${OWN_ROLE}"`]
   try {
     if (name !== null) roleWrites(userWrite(name, options, 0).tenant, options)
     return []
@@ -78,14 +93,17 @@ export interface FirstUserKey extends RecordKey {
 }
 
 /** Returns the keys of the records that these options create, with the user last. */
-export function firstUserKeys({ name, backendRole, tenantFromUser }: FirstUserOptions): FirstUserKey[] {
+export function firstUserKeys(options: FirstUserOptions): FirstUserKey[] {
+  const { name, tenantFromUser } = options
   if (name === null) return []
   const { tenant, user } = userNameReader(tenantFromUser)(name)
-  const roles: FirstUserKey[] = backendRole ? [{ table: 'roles', tenant, name: backendRole }] : []
+  const roles = [...namedRoles(options).keys(), OWN_ROLE].map(
+    (role): FirstUserKey => ({ table: 'roles', tenant, name: role }),
+  )
   return [...roles, { table: 'users', tenant, name: user }]
 }
 
-/** True if `record` is the first user, or the role for back ends, as it was created. Only that write has the same version as the marker. */
+/** True if `record` is the first user, or one of the roles that came with it, as it was created. Only that write has the same version as the marker. */
 export function isUnchangedFirstUser(records: Pick<RecordStore, 'get'>, record: StoredRecord): boolean {
   return (
     (record.table === 'users' || record.table === 'roles') && records.get(FIRST_USER_MARKER)?.version === record.version
@@ -211,6 +229,9 @@ export async function editFirstUser(
   const stored = records.get(user)
   if (stored === null) {
     if (isFirst || edit.name || edit.password) await create(user, isFirst || edit.name)
+    const role = encodeRole({ tenant: user.tenant, name: OWN_ROLE, rules: OWN_RULES })
+    const isCreated = changes.some(({ key, isApplied }) => key === user && isApplied)
+    if (isCreated && records.get(role) === null) writes.push({ ...role, expected: 0 })
   } else if (edit.password && decodeUser(stored).passwordHash !== passwordHash) {
     const isApplied = await hasPasswordOfFile(records, stored, edit)
     await add(
@@ -242,10 +263,16 @@ async function hasPasswordOfFile(records: RecordStore, user: StoredRecord, edit:
 
 function userWrite(login: string, { passwordHash, tenantFromUser }: FirstUserOptions, createdMs: number): RecordWrite {
   const { tenant, user: name } = userNameReader(tenantFromUser)(login)
-  return encodeUser({ tenant, name, passwordHash, roles: [], disabled: false, clientId: null, createdMs })
+  return encodeUser({ tenant, name, passwordHash, roles: [OWN_ROLE], disabled: false, clientId: null, createdMs })
 }
 
-function roleWrites(tenant: string, { backendRole: name = null }: FirstUserOptions): RecordWrite[] {
-  if (name === null) return []
-  return [encodeRole({ tenant, name, rules: BACKEND_RULES })]
+function namedRoles({ backendRole, deviceRole }: FirstUserOptions): Map<string, Role['rules']> {
+  const roles = new Map<string, Role['rules']>()
+  if (typeof backendRole === 'string') roles.set(backendRole, BACKEND_RULES)
+  if (typeof deviceRole === 'string') roles.set(deviceRole, DEVICE_RULES)
+  return roles
+}
+
+function roleWrites(tenant: string, options: FirstUserOptions): RecordWrite[] {
+  return Array.from(namedRoles(options), ([name, rules]) => encodeRole({ tenant, name, rules }))
 }

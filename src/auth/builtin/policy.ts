@@ -2,7 +2,7 @@ import type { RecordReader } from '../../kv/records/index.ts'
 import type { ClientLimits } from '../../tenant/user-limits.ts'
 import { AclIndex, type AclRule } from '../acl.ts'
 import { TopicTemplate } from '../acl-template.ts'
-import { DEFAULT_ROLE, decodeRole, type Limited, type Role, type RoleRule, type User } from './records.ts'
+import { decodeRole, type Limited, type Role, type RoleRule, rolesOf, type User } from './records.ts'
 
 /** Maximum number of compiled ACLs cached per tenant. There is one ACL for each combination of roles. */
 const POLICIES_MAX = 1_000
@@ -38,7 +38,7 @@ export class TenantPolicies {
     const key = roles.join('\0')
     let policy = this.#policies.get(key)
     if (policy === undefined) {
-      policy = this.#compile(roles.length === 0 ? [DEFAULT_ROLE] : roles)
+      policy = this.#compile(rolesOf({ roles }))
       if (this.#policies.size >= POLICIES_MAX) this.#policies.clear()
       this.#policies.set(key, policy)
     }
@@ -48,7 +48,7 @@ export class TenantPolicies {
   /** Returns each limit from the user itself, or else from the first of its roles that has it. */
   limitsOf({ roles, ...own }: Pick<User, 'roles'> & Limited): ClientLimits | undefined {
     let limits = clientLimitsOf(own)
-    for (const name of roles.length === 0 ? [DEFAULT_ROLE] : roles) {
+    for (const name of rolesOf({ roles })) {
       if (!this.#roleLimits.has(name)) this.#roleLimits.set(name, clientLimitsOf(this.#role(name) ?? {}))
       const ofRole = this.#roleLimits.get(name)
       limits = limits && ofRole ? overriding(limits, ofRole) : (limits ?? ofRole)
@@ -69,13 +69,11 @@ export class TenantPolicies {
       new AclIndex({ byDefault, rules, partialSubscriptions: 'filter', names })
     for (const name of roles) {
       const role = this.#role(name)
-      if (role !== null && !role.initial) {
-        rules.push(...role.rules.map(toAclRule))
-        names.rules.push(...role.rules.map((_, index) => `rule ${index + 1} of role "${name}"`))
-      }
-      // A user's roles are evaluated in order. If the default role has no stored definition, it allows everything that
-      // the user's earlier roles have not denied.
-      else if (name === DEFAULT_ROLE) return rules.length === 0 ? null : indexOf('allow')
+      if (role === null) continue
+      // Full access covers everything that the user's earlier roles have not denied.
+      if (role.initial) return rules.length === 0 ? null : indexOf('allow')
+      rules.push(...role.rules.map(toAclRule))
+      names.rules.push(...role.rules.map((_, index) => `rule ${index + 1} of role "${name}"`))
     }
     return indexOf('deny')
   }

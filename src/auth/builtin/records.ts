@@ -20,11 +20,13 @@ import { parseStoredPassword } from '../password.ts'
  * to `RecordStore.write`.
  */
 
-/**
- * The role that applies to users without an assigned role. It grants full access within the tenant, unless the tenant
- * defines its own role of this name.
- */
+/** The role that applies to users without an assigned role. It allows nothing until the tenant defines it. */
 export const DEFAULT_ROLE = 'default'
+
+/** Returns the roles that apply to a user. */
+export function rolesOf({ roles }: { roles: readonly string[] }): readonly string[] {
+  return roles.length === 0 ? [DEFAULT_ROLE] : roles
+}
 
 export const USER_LIMITS = {
   /** Maximum UTF-8 length of the name of a user, role or token, and of a user's client id. */
@@ -71,7 +73,7 @@ export interface Role extends Limited {
   tenant: string
   name: string
   rules: RoleRule[]
-  /** True for a default role that has only been given limits, and so still grants full access. */
+  /** True for a default role that has kept the full access of releases up to 0.8.0. Its rules are then ignored. */
   initial?: boolean
 }
 

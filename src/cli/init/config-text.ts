@@ -27,6 +27,7 @@ export interface InitialSettings {
 }
 
 export const BACKEND_ROLE = 'backend'
+export const DEVICE_ROLE = 'device'
 
 /** Returns the text of the configuration file that `flockmq init` writes. */
 export function configText(
@@ -57,7 +58,9 @@ export function configText(
     tenants: { default: { overlappingSubscriptions: 'copy-each', queueOrderedGroups: true } },
     plugins: {
       auth: 'builtin',
-      authBuiltin: { firstUser: { name: literal(user), passwordHash, backendRole: BACKEND_ROLE } },
+      authBuiltin: {
+        firstUser: { name: literal(user), passwordHash, backendRole: BACKEND_ROLE, deviceRole: DEVICE_ROLE },
+      },
     },
   })
   document.commentBefore =
@@ -78,6 +81,8 @@ export function configText(
     'tenants.default.queueOrderedGroups': 'Keeps an ordered group of clean sessions in order when its members change.',
     'plugins.authBuiltin.firstUser': 'Created at the first start. Change it here, or with `flockmq users`.',
     'plugins.authBuiltin.firstUser.backendRole': 'A role that allows #.',
+    'plugins.authBuiltin.firstUser.deviceRole':
+      'A role that publishes to devices/%u/# and subscribes to commands/%u/#.',
   }
   for (const [key, comment] of Object.entries(comments)) addComment(document, key.split('.'), comment)
   return document.toString({ lineWidth: 0 })

@@ -17,7 +17,7 @@ import { show } from '../output.ts'
 import { readLineFromStdin } from '../prompt.ts'
 import { printWarnings } from '../report-error.ts'
 import { createFiles, type NewFile } from '../write-files.ts'
-import { BACKEND_ROLE, configText, FILE_NAMES } from './config-text.ts'
+import { BACKEND_ROLE, configText, DEVICE_ROLE, FILE_NAMES } from './config-text.ts'
 import type { declareInit } from './declaration.ts'
 import { type Endpoint, ipOf, isAllLoopback, planConfigs } from './plan.ts'
 
@@ -187,6 +187,7 @@ function formatResult(result: InitResult, isLocal: boolean): string {
     `user      ${user}`,
     ...(password === null ? [] : [`password  ${password}   (shown only now)`]),
     `role      ${BACKEND_ROLE}   (all topics, for consumers: flockmq users add NAME --role ${BACKEND_ROLE})`,
+    `role      ${DEVICE_ROLE}    (publishes to devices/NAME/#, subscribes to commands/NAME/#)`,
     '',
     ...CA_ADVICE,
     ...(isLocal

@@ -249,8 +249,8 @@ export class ConnectionLogin {
     if (isAssigned) return null
     const services = this.#services
     const key = { tenant: identity.tenant, inbox: clientId as InboxId }
-    const { sessionOwner } = services.settings.of(key.tenant)
-    const rights = new SessionAccess(services, { key, identity, cleanStart: true, sessionOwner })
+    // A request discards no session, so only a reservation can refuse it.
+    const rights = new SessionAccess(services, { key, identity, cleanStart: true, sessionOwner: 'client-id' })
     try {
       const access = await rights.decide()
       return isRefusal(access) ? access : null

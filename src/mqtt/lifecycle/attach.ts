@@ -17,7 +17,7 @@ import { checkLimits, mayExceedLimits } from './connection-limits.ts'
 import type { DeferredCleanStarts } from './deferred-clean-start.ts'
 import type { LocalClient, LocalClients } from './local-clients.ts'
 import { sessionLimitsOf } from './queue-limit-updates.ts'
-import { type Access, isRefusal, SessionAccess, STORE_UNAVAILABLE } from './session-access.ts'
+import { type Access, HEAD_MS, isRefusal, SessionAccess, STORE_UNAVAILABLE } from './session-access.ts'
 import type { UserConnections } from './user-connections.ts'
 
 /**
@@ -79,8 +79,6 @@ export interface AttachingClient extends Client, LocalClient, ClaimedConnection 
 export const READY_MS = 4_000
 /** Time to wait for the stored settings after a node's start. Then a restarted node uses those that it had last. */
 const SETTINGS_MS = 2_000
-/** Timeout for looking up whether a client already has a stored session. */
-const HEAD_MS = 1_500
 /** How long a Clean Start waits for that lookup in total, if the range is only slow or electing a leader. */
 export const CLEAN_START_MS = 5_000
 
@@ -281,7 +279,7 @@ async function attachSession(
   const needed =
     hasPresence || needsStoredSession(agreement, connect) || (await hasSessionOrWill(services, key, attempt))
   const discards = needed && attempt.access === 'replace'
-  const access = discards ? await confirmAccess(services, key, attempt.rights) : attempt.access
+  const access = discards ? await confirmAccess(services, key, attempt) : attempt.access
   if (isRefusal(access)) return access
   const cleanStart = agreement.cleanStart || access === 'replace'
   if (client.session.state === 'closed') return CLIENT_LEFT
@@ -350,11 +348,11 @@ async function attachSession(
 async function confirmAccess(
   { inbox, log }: AttachServices,
   key: InboxKey,
-  rights: SessionAccess,
+  { rights, agreement: { cleanStart } }: Attempt,
 ): Promise<Access | Refusal> {
   const head = await inbox.head(key)
   const access = await rights.withSession(head)
-  if (access === 'replace' && head!.queuedMessages > 0) {
+  if (access === 'replace' && !cleanStart && head!.queuedMessages > 0) {
     log.warn(
       { tenant: key.tenant, clientId: key.inbox, messages: head!.queuedMessages },
       "Discarding another user's session: the ACL of the new user denies its subscriptions",
@@ -420,7 +418,7 @@ async function hasSessionOrWill(
       return lookUp(CLEAN_START_MS - HEAD_MS)
     })
   } catch {
-    deferredCleanStarts.add(key, (head) => rights.isReservedBy(head))
+    deferredCleanStarts.add(key, async (head) => isRefusal(await rights.withSession(head)))
     return false
   }
 }

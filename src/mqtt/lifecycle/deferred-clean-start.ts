@@ -16,7 +16,7 @@ interface PendingDeletion {
   /** The time at which the client connected with Clean Start, in ms since the Unix epoch. */
   sinceMs: number
   /** Whether the client had no right to delete this session. */
-  isProtected(head: InboxHead): boolean
+  isProtected(head: InboxHead): boolean | Promise<boolean>
 }
 
 /**
@@ -50,7 +50,7 @@ export class DeferredCleanStarts {
     if (pending === undefined) return
     const head = await this.#inbox.head(key)
     const isOld = head !== null && head.connection === null && (head.detachedAtMs ?? 0) <= pending.sinceMs
-    if (isOld && !pending.isProtected(head)) await this.#inbox.remove(key, head.incarnation)
+    if (isOld && !(await pending.isProtected(head))) await this.#inbox.remove(key, head.incarnation)
     if (this.#pending.get(nameOf(key)) === pending) this.#pending.delete(nameOf(key))
   }
 

@@ -10,6 +10,9 @@ import type { Services } from '../services.ts'
 import type { Refusal } from '../session/effects.ts'
 import { allowsAll } from '../subscriptions/acl-checks.ts'
 
+/** Timeout for looking up whether a client already has a stored session. */
+export const HEAD_MS = 1_500
+
 const RESERVED: Refusal = { reasonCode: REASON.NOT_AUTHORIZED, reason: 'The client id is bound to another user' }
 const OCCUPIED: Refusal = {
   reasonCode: REASON.NOT_AUTHORIZED,
@@ -28,11 +31,11 @@ export const STORE_UNAVAILABLE: Refusal = {
 }
 
 export type Access =
-  /** No session of another user is concerned, or Clean Start discards it. */
+  /** No session of another user is concerned. */
   | 'own'
   /** The client continues another user's session. */
   | 'inherit'
-  /** Another user's session is discarded, although the client has not set Clean Start. */
+  /** Another user's session may be discarded. That must be decided again after the takeover. */
   | 'replace'
 
 export function isRefusal(access: Access | Refusal): access is Refusal {
@@ -60,15 +63,19 @@ export class SessionAccess {
 
   /** Rejects if the decision needs the stored session, and that cannot be read. The client must then be refused. */
   decide(): Access | Refusal | Promise<Access | Refusal> {
-    return this.#withoutSession() ?? this.#lookUp()
+    const access = this.#withoutSession()
+    if (access === null) return this.#lookUp(KNOWN_MS_MAX)
+    if (access !== 'own' || this.#discardsFreely()) return access
+    // A clean client is served without a quorum. The session stays until a later lookup has succeeded.
+    return this.#lookUp(HEAD_MS).catch((): Access => 'replace')
   }
 
-  async #lookUp(): Promise<Access | Refusal> {
+  async #lookUp(cleanStartMs: number): Promise<Access | Refusal> {
     const { inbox } = this.#services
     const { key, cleanStart } = this.#login
     // The store's client retries until the deadline. The callback selects the batched lookup: a pending will matters
     // only after the takeover.
-    return this.withSession(await (cleanStart ? inbox.head(key, KNOWN_MS_MAX, () => {}) : inbox.head(key)))
+    return this.withSession(await (cleanStart ? inbox.head(key, cleanStartMs, () => {}) : inbox.head(key)))
   }
 
   /** Returns null if {@link withSession} must decide. */
@@ -87,26 +94,33 @@ export class SessionAccess {
     const { key, identity, cleanStart, sessionOwner } = this.#login
     this.isForeign = head !== null && !this.#isSameUser(head)
     if (head === null) return 'own'
-    if (this.isReservedBy(head)) return RESERVED
-    if (cleanStart || !this.isForeign) return 'own'
+    if (this.#isReservedBy(head)) return RESERVED
+    if (!this.isForeign || (cleanStart && this.#discardsFreely())) return 'own'
     const subscriptions = await this.#services.inbox.subscriptions(key)
     const isAllowed = await allowsAll(identity.permissions, subscriptions)
     const isSuccessor = this.#ignoresUsers() || this.#isOwned(head)
-    if (isSuccessor && isAllowed) return 'inherit'
+    // A user that may inherit the session could discard it with its next CONNECT anyway.
+    const inherit = cleanStart ? 'replace' : 'inherit'
+    if (isSuccessor && isAllowed) return inherit
     // A group's backlog ends with its last member, and a position in a stream ends with its subscription.
     const holdsMessages =
       head.queuedMessages > 0 ||
       subscriptions.some(({ filter, position }) => isShared(filter) || position !== undefined)
     if (!holdsMessages || sessionOwner === 'client-id') return 'replace'
     if (!isSuccessor && head.user !== '' && !this.#isOwner()) return OCCUPIED
-    return isAllowed ? 'inherit' : NOT_INHERITABLE
+    return isAllowed ? inherit : NOT_INHERITABLE
   }
 
   /** Whether the session's user owns the client id, and the connecting one does not. */
-  isReservedBy(head: InboxHead): boolean {
+  #isReservedBy(head: InboxHead): boolean {
     const { user, unverified } = this.#login.identity
     const isSameUser = this.#isSameUser(head) && user !== '' && unverified !== true
     return !isSameUser && this.#isOwned(head) && !this.#isOwner()
+  }
+
+  /** Whether Clean Start discards any session that does not reserve the client id. */
+  #discardsFreely(): boolean {
+    return this.#ignoresUsers() || this.#isOwner()
   }
 
   #isSameUser({ user, limitsSource = '' }: InboxHead): boolean {

@@ -108,7 +108,11 @@ export class FirstUserFile {
     const { records, meta, clock } = this.#parts
     const [file, options, inForce] = [this.#file, this.#options, this.#inForce()]
     const isNew = (field: string): boolean => value[field] !== inForce[field] && this.#isEdited(field)
-    const edited = { name: isNew('name'), password: isNew('passwordHash'), role: isNew('backendRole') }
+    const edited = {
+      name: isNew('name'),
+      password: isNew('passwordHash'),
+      role: isNew('backendRole') || isNew('deviceRole'),
+    }
     if (Object.values(edited).includes(true)) {
       const edit: FirstUserEdit = {
         ...edited,
@@ -126,8 +130,13 @@ export class FirstUserFile {
 }
 
 /** The digest of the hash covers the name too, so that a renamed user also gets the password. */
-async function fieldsOf({ name, passwordHash, backendRole }: FirstUserOptions): Promise<Fields> {
+async function fieldsOf({ name, passwordHash, backendRole, deviceRole }: FirstUserOptions): Promise<Fields> {
   if (name === null || passwordHash === null) return {}
   const stretched = await digestOfHash(passwordHash, `${KEY} ${name}`)
-  return defined({ name, passwordHash: digestField(stretched), backendRole: backendRole ?? undefined })
+  return defined({
+    name,
+    passwordHash: digestField(stretched),
+    backendRole: backendRole ?? undefined,
+    deviceRole: deviceRole ?? undefined,
+  })
 }

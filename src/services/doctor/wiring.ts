@@ -1,3 +1,4 @@
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises'
 import type { Api } from '../../api/index.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { MetricSource } from '../../base/metrics.ts'
@@ -5,6 +6,7 @@ import { civilNow } from '../../base/time/civil-time.ts'
 import { wallClock } from '../../base/time/clock.ts'
 import { CERTIFICATE_PART } from '../../cluster/health.ts'
 import { maskConfig } from '../../config/index.ts'
+import type { RecordReader } from '../../kv/records/index.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
 import type { CertificateMonitor } from '../../node/certificates/monitor.ts'
 import { tlsEndpoints } from '../../node/check-files.ts'
@@ -28,9 +30,10 @@ import { PAGE_MAX } from '../ranges/range-collector.ts'
 import type { RangeAdminServices } from '../ranges/routes.ts'
 import { spaceView } from '../space/view.ts'
 import type { NodeSpace } from '../space/wiring.ts'
+import { tenantsWithFormerDefault } from '../users/default-role.ts'
 import { clientNotices } from './clients.ts'
 import { healthNotices } from './diagnose.ts'
-import { warning } from './report.ts'
+import { listed, warning } from './report.ts'
 import { doctorRoutes } from './routes.ts'
 import { DOCTOR_SERVICE, Doctor } from './service.ts'
 
@@ -69,7 +72,13 @@ export function startDoctor(parts: NodeParts & { space: NodeSpace }, sources: So
       const hidden = new HiddenAddresses(parts)
       const messages = await addressRuleWarnings(hidden, parts.config, parts.ranges.records, civilNow(clock))
       const addresses = messages.map((message) => warning('addresses', message))
-      return [...sharedNotices(status()), ...addresses, ...(await clientNotices(history, clock.now(), checked))]
+      const roles = await defaultRoleNotices(parts.ranges.records)
+      return [
+        ...sharedNotices(status()),
+        ...addresses,
+        ...roles,
+        ...(await clientNotices(history, clock.now(), checked)),
+      ]
     },
     queues: async () => {
       // A node that does not know the ranges yet has a finding for that.
@@ -150,6 +159,15 @@ async function ownNotices({ status, reloader, listening, api }: Sources): Promis
     ...reloader.current.warnings.map((message) => warning('config', message)),
     ...restartRequired.map((key) => warning('config', `${key} has changed: restart the node to apply it`)),
   ]
+}
+
+async function defaultRoleNotices(records: RecordReader): Promise<Notice[]> {
+  const tenants = records.loaded ? await tenantsWithFormerDefault(records, yieldToEventLoop) : []
+  if (tenants.length === 0) return []
+  const fact = `Clients without a role may use every topic in these tenants, as up to 0.8.0: ${listed(tenants)}`
+  const advice =
+    'Give them roles, and run `flockmq roles delete default --tenant TENANT`, or state its rules with `roles set`'
+  return [warning('roles', `${fact}. ${advice}`)]
 }
 
 function sharedNotices({ settings, tolerance }: NodeStatus): Notice[] {

@@ -1,6 +1,7 @@
 /**
  * Replaces the former defaults that an earlier release stored, once, when the feature gate `unlimited-queues` opens.
- * The gate counts as opening until that is done: see `prefix-gates.ts`. Every step is safe to repeat.
+ * When `default-role` opens, it stores the former access of that role.
+ * A gate counts as opening until that is done: see `prefix-gates.ts`. Every step is safe to repeat.
  *
  * The limits of sessions' queues need no step, because the next message reviews them (`limit-review.ts`).
  */
@@ -11,7 +12,8 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { RetriedTasks, type WantedTask } from '../../base/scheduling/retried-tasks.ts'
-import type { Clock } from '../../base/time/clock.ts'
+import { type Clock, sleep } from '../../base/time/clock.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
 import type { ExpiryLifter } from '../../inbox/index.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
@@ -20,6 +22,7 @@ import type { RecordKey } from '../../kv/records/index.ts'
 import type { TenantId } from '../../model/ids.ts'
 import { FORMER_BACKEND_LIMITS, FORMER_SESSION_EXPIRY_SECONDS } from '../../tenant/former-defaults.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
+import { DEFAULT_ROLE_GATE, dependentTenants, storeFormerDefault } from '../users/default-role.ts'
 import { explicitValue } from './prefix-check.ts'
 import { finishCheck, isCheckPending, isOpening } from './prefix-gates.ts'
 
@@ -29,6 +32,8 @@ export interface DefaultLiftingParts extends MetaAccess {
   settings: Pick<SettingsSource, 'layers' | 'of'>
   /** The roles that the configuration may have created for back ends. */
   backendRoles: readonly RecordKey[]
+  /** Whether a client can get the role `default` without a stored user. */
+  hasUnstoredUsers: boolean
   /** The number of nodes that try before this one. */
   rank(): number
   clock: Clock
@@ -36,6 +41,7 @@ export interface DefaultLiftingParts extends MetaAccess {
 }
 
 const GATE = 'unlimited-queues'
+const GATES = [DEFAULT_ROLE_GATE, GATE] as const
 const RECONCILE_MS = 250
 /** The nodes begin this far apart, so that usually only one of them scans the sessions. */
 const TURN_MS = 10_000
@@ -58,14 +64,14 @@ export class DefaultLifting {
     this.#tasks = new RetriedTasks({
       clock,
       blocked: () => null,
-      warn: (_, reason) => log.warn({ reason }, 'Cannot remove the former default limits yet: retrying'),
+      warn: (gate, reason) => log.warn({ gate, reason }, 'Cannot replace the former defaults yet: retrying'),
       owner: this.#checks,
     })
   }
 
   start(): void {
     this.#unwatch = this.#parts.local.watch(() => {
-      if (this.#isWanted()) this.#checks.hurry()
+      if (GATES.some((gate) => this.#isWanted(gate))) this.#checks.hurry()
     })
   }
 
@@ -74,32 +80,51 @@ export class DefaultLifting {
     this.#checks.stop()
   }
 
-  /** If the start of node `self` opens the gate, waits until the defaults are replaced, for at most `msMax`. */
+  /** If the start of node `self` opens the gates, waits until the defaults are replaced, for at most `msMax`. */
   settled(self: string, msMax: number): Promise<void> {
-    const isSettled = () => !isCheckPending(this.#meta.state, GATE) || isKeptClosed(this.#meta.state, GATE, self)
-    return this.#meta.until(isSettled, msMax)
+    const isSettled = (gate: Gate) =>
+      !isCheckPending(this.#meta.state, gate) || isKeptClosed(this.#meta.state, gate, self)
+    return this.#meta.until(() => GATES.every(isSettled), msMax)
   }
 
-  #isWanted(): boolean {
-    return !this.#checks.isStopped && isOpening(this.#meta.state, GATE)
+  #isWanted(gate: Gate): boolean {
+    return !this.#checks.isStopped && isOpening(this.#meta.state, gate)
   }
 
   #reconcile(): number | null {
     const wanted = new Map<string, WantedTask>()
-    if (this.#isWanted()) wanted.set(GATE, { delayMs: TURN_MS * this.#parts.rank(), run: () => this.#lift() })
+    for (const gate of GATES.filter((each) => this.#isWanted(each))) {
+      const run = () => (gate === GATE ? this.#lift() : this.#storeDefaultRoles())
+      wanted.set(gate, { delayMs: TURN_MS * this.#parts.rank(), run })
+    }
     this.#tasks.reconcile(wanted)
     return wanted.size > 0 ? RECONCILE_MS : null
   }
 
-  async #lift(): Promise<void> {
-    const { sessions, records, settings, backendRoles, log } = this.#parts
+  async #catchUp(): Promise<void> {
     if (!(await this.#meta.catchUp()))
       throw new BrokerError('UNAVAILABLE', "This node's copy of the cluster metadata is behind")
-    await records.sync()
-    for (const role of backendRoles) if (this.#isWanted()) await this.#liftRole(role)
+    await this.#parts.records.sync()
+  }
+
+  async #storeDefaultRoles(): Promise<void> {
+    const { records, hasUnstoredUsers, clock, log } = this.#parts
+    await this.#catchUp()
+    for await (const tenant of dependentTenants(records, hasUnstoredUsers, () => sleep(clock, 0))) {
+      if (!this.#isWanted(DEFAULT_ROLE_GATE)) return
+      if (await storeFormerDefault(records, tenant))
+        log.warn({ tenant }, 'The role "default" keeps its full access: restrict it with `flockmq roles set`')
+    }
+    await finishCheck(this.#meta, DEFAULT_ROLE_GATE)
+  }
+
+  async #lift(): Promise<void> {
+    const { sessions, settings, backendRoles, log } = this.#parts
+    await this.#catchUp()
+    for (const role of backendRoles) if (this.#isWanted(GATE)) await this.#liftRole(role)
     const isUnset = (tenant: TenantId) => explicitValue(settings, tenant, 'sessionExpirySecondsMax') === undefined
     do {
-      if (!this.#isWanted()) return
+      if (!this.#isWanted(GATE)) return
       const { lifted, next } = await sessions.page(this.#from, FORMER_SESSION_EXPIRY_SECONDS, isUnset)
       this.#lifted += lifted
       this.#from = next

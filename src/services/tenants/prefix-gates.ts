@@ -8,7 +8,7 @@
  * sees the open gate without it. A new cluster, and one whose gate opened under an earlier release, has no such record.
  *
  * The gate `session-owners` needs no check. Its record only shows that the cluster is older than that gate.
- * The check of `unlimited-queues` replaces stored defaults: see `default-lifting.ts`.
+ * The checks of `unlimited-queues` and `default-role` store what has changed with their defaults: see `default-lifting.ts`.
  */
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
@@ -38,7 +38,12 @@ export function isOpening(state: MetaState, gate: string): boolean {
 
 /** Returns the closed gates whose check is not yet recorded as pending. */
 export function unrecordedChecks(state: MetaState): Gate[] {
-  const gates: Gate[] = [...DEFAULT_PREFIXES.map((name) => gateOfSetting(name)!), 'session-owners', 'unlimited-queues']
+  const gates: Gate[] = [
+    ...DEFAULT_PREFIXES.map((name) => gateOfSetting(name)!),
+    'session-owners',
+    'unlimited-queues',
+    'default-role',
+  ]
   return gates.filter((gate) => isKeptClosed(state, gate) && state.setting(GATE_CHECKS_SECTION, gate) === null)
 }
 

@@ -1,7 +1,7 @@
 import type { Static } from '@sinclair/typebox'
 import { type AclSubject, TopicTemplate } from '../../auth/acl-template.ts'
 import { TenantPolicies } from '../../auth/builtin/policy.ts'
-import { DEFAULT_ROLE, type RoleRule } from '../../auth/builtin/records.ts'
+import { type RoleRule, rolesOf } from '../../auth/builtin/records.ts'
 import { filterCovers, filtersOverlap } from '../../auth/filter-subset.ts'
 import { isDelayRule, isStreamRule, replaysOf } from '../../auth/prefix-rules.ts'
 import { BrokerError } from '../../base/errors.ts'
@@ -58,9 +58,7 @@ export function testAccess(records: RecordReader, roles: RoleAdmin, user: UserIn
     return { allowed: false, reason: `The user may connect only as client "${user.clientId}".`, clientId, matches: [] }
   }
   const subject = { tenant: user.tenant, user: user.name, clientId }
-  const own = (user.roles.length === 0 ? [DEFAULT_ROLE] : user.roles).flatMap(
-    (name) => roles.find(user.tenant, name) ?? [],
-  )
+  const own = rolesOf(user).flatMap((name) => roles.find(user.tenant, name) ?? [])
   checkExpansion(own, subject)
   const policy = new TenantPolicies(records, user.tenant).of(user.roles)
   const acl = policy?.compile(subject).acl

@@ -1,11 +1,11 @@
-import { setImmediate as yieldToEventLoop } from 'node:timers/promises'
 import type { Output } from '../../api/schema.ts'
 import {
   DEFAULT_ROLE,
   decodeRole,
-  decodeUser,
   encodeRole,
   type Role,
+  rolesOf,
+  type User,
   validateName,
 } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
@@ -16,14 +16,11 @@ import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
 import { parseUserLimits } from '../../tenant/user-limits.ts'
 import { type NetworkWarnings, roleWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 import { type Ceiling, withinCeiling } from './ceiling.ts'
+import { findUser } from './default-role.ts'
 import type { ROLES } from './schemas.ts'
 import { hasLimits, hasNetworks, type LimitsGate, type UserInput } from './user-input.ts'
 
 export interface RoleInfo extends Role, Warned {
-  /**
-   * True if this is the default role and no operator has defined it yet. Until then, it grants full access within the
-   * tenant.
-   */
   initial: boolean
 }
 
@@ -35,7 +32,6 @@ type RoleChange = Pick<Role, 'tenant' | 'name'> & Partial<Pick<Role, 'rules'>> &
 
 /** Maximum attempts to write a role that other requests change at the same time. */
 const ATTEMPTS_MAX = 20
-const USERS_PAGE = 500
 
 /** Manages the roles of `plugins.auth: builtin`. */
 export class RoleAdmin {
@@ -74,7 +70,7 @@ export class RoleAdmin {
     const record = this.#records.get({ table: 'roles', tenant, name })
     if (record !== null) return this.#infoOf(decodeRole(record))
     if (name !== DEFAULT_ROLE) return null
-    return { tenant, name, rules: [{ effect: 'allow', action: 'both', topics: ['#'] }], initial: true }
+    return { tenant, name, rules: [], initial: false }
   }
 
   show(tenant: string, name: string): RoleInfo {
@@ -113,33 +109,31 @@ export class RoleAdmin {
     })
   }
 
-  /** Deletes a role, unless that would change the networks from which a user may connect. */
-  async delete(tenant: string, name: string, checkpoint: () => Promise<void> = yieldToEventLoop): Promise<void> {
+  /**
+   * Deletes a role that no user has. The default role loses its rules and limits instead.
+   * @param force also deletes a role that users have, unless that would change the networks from which one may connect
+   */
+  async delete(tenant: string, name: string, force: boolean, checkpoint: () => Promise<void>): Promise<void> {
     await this.#records.sync()
-    const user = hasNetworks(this.show(tenant, name)) ? await this.#userLimitedBy(tenant, name, checkpoint) : null
-    if (user !== null) {
-      throw new BrokerError(
-        'CONFLICT',
-        `Cannot delete role "${name}": that would lift the network limit of its users, such as "${user}". Give them another role, or first remove the limit with \`flockmq roles set ${name} --limits networks=\``,
+    const refusal = (why: string) => new BrokerError('CONFLICT', `Cannot delete role "${name}": ${why}`)
+    const limitsNetworks = (each: string) => each === name || hasNetworks(this.find(tenant, each) ?? {})
+    const hasRole = (user: User) => rolesOf(user).includes(name)
+    const isLimited = (user: User) => hasRole(user) && !hasNetworks(user) && rolesOf(user).find(limitsNetworks) === name
+    const limited =
+      hasNetworks(this.show(tenant, name)) && (await findUser(this.#records, tenant, isLimited, checkpoint))
+    if (limited) {
+      throw refusal(
+        `that would lift the network limit of its users, such as "${limited.name}". Give them another role, or first remove the limit with \`flockmq roles set ${name} --limits networks=\``,
       )
     }
-    await this.#records.write([{ table: 'roles', tenant, name, value: null }])
-  }
-
-  /** Returns a user whose limit `networks` comes from this role, or null. */
-  async #userLimitedBy(tenant: string, role: string, checkpoint: () => Promise<void>): Promise<string | null> {
-    const limitsNetworks = (name: string) => name === role || hasNetworks(this.find(tenant, name) ?? {})
-    let after: string | undefined
-    do {
-      const { records, next } = this.#records.scan(scanOf('users', tenant, { after, limit: USERS_PAGE }))
-      for (const user of records.map(decodeUser)) {
-        const roles = user.roles.length === 0 ? [DEFAULT_ROLE] : user.roles
-        if (roles.includes(role) && !hasNetworks(user) && roles.find(limitsNetworks) === role) return user.name
-      }
-      after = next?.name
-      await checkpoint()
-    } while (after !== undefined)
-    return null
+    const user = force ? null : await findUser(this.#records, tenant, hasRole, checkpoint)
+    if (user !== null) {
+      throw refusal(
+        `users have it, such as "${user.name}". Give them another role first. With --yes (API: force=true), they lose its rules, including those that deny`,
+      )
+    }
+    const value = name === DEFAULT_ROLE ? encodeRole({ tenant, name, rules: [] }).value : null
+    await this.#records.write([{ table: 'roles', tenant, name, value }])
   }
 
   #infoOf(role: Role): RoleInfo {

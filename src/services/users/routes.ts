@@ -272,11 +272,18 @@ function roleRoutes(services: UserServices) {
     route('DELETE /tenants/{tenant}/roles/{name}', {
       role: 'admin',
       tag: 'roles',
-      summary:
-        'Delete a role, unless it limits the networks of a user. Its users lose its rules. Deleting the default role resets it to full access.',
+      summary: 'Delete a role that no user has. The default role then allows nothing.',
+      query: {
+        force: Type.Boolean({
+          default: false,
+          description: 'Also delete it if users have it, unless it limits their networks. They lose its rules.',
+        }),
+      },
       result: schemas.DELETED,
-      handle: ({ params, checkpoint }) =>
-        roles.delete(params.tenant, params.name, checkpoint).then(() => ({ deleted: params.name })),
+      handle: ({ params, query, checkpoint }) =>
+        roles
+          .delete(params.tenant, params.name, query.force === true, checkpoint)
+          .then(() => ({ deleted: params.name })),
     }),
   ]
 }

@@ -152,7 +152,7 @@ export const ROLE = warned({
   name: TEXT,
   rules: RULES,
   ...LIMITED,
-  initial: field('boolean', 'True for a default role that has not been defined, and so grants full access.'),
+  initial: field('boolean', 'True for a default role that has kept its full access from release 0.8.0 or earlier.'),
 })
 export const ROLES = object({ roles: list(ROLE), next: NEXT })
 

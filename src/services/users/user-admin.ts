@@ -32,6 +32,7 @@ import {
 } from '../../tenant/user-limits.ts'
 import { type NetworkWarnings, userWarnings, type Warned, withWarnings } from '../typing-warnings.ts'
 import { type Ceiling, withinCeiling } from './ceiling.ts'
+import { hasDefaultRole, storeEmptyDefault } from './default-role.ts'
 import type { ConflictPolicy } from './files/formats.ts'
 import { type ImportCounter, requestCounter } from './import-limits.ts'
 import { type NameQuery, scanOf } from './role-admin.ts'
@@ -170,6 +171,7 @@ export class UserAdmin {
     const hashed = await this.#hashed(tenant, input, checkpoint)
     const user = this.#merge(tenant, hashed, null, ceiling)
     const write = { ...encodeUser(user), expected: 0 }
+    if (hasDefaultRole(user)) await storeEmptyDefault(this.#records, tenant)
     const { conflicts, isOverLimit } = await this.#records.write([write], { countMax: this.#limitOf(tenant) })
     if (isOverLimit) throw this.#overLimit(tenant, 1)
     if (conflicts.length === 0) {
@@ -190,6 +192,7 @@ export class UserAdmin {
     return compareAndSet(ATTEMPTS_MAX, contended, async () => {
       const stored = this.#require(tenant, input.name)
       const user = this.#merge(tenant, hashed, stored.user, ceiling)
+      if (hasDefaultRole(user)) await storeEmptyDefault(this.#records, tenant)
       const { conflicts } = await this.#records.write([{ ...encodeUser(user), expected: stored.version }])
       if (conflicts.length > 0) return RETRY
       this.#addVerifier(tenant, hashed)
@@ -290,6 +293,7 @@ export class UserAdmin {
     const conflicting: UserInput[] = []
     for (let next = 0; next < inputs.length;) {
       const writes: (RecordWrite & { input: UserInput })[] = []
+      let needsDefault = false
       for (let bytes = 0; next < inputs.length && bytes < BATCH_BYTES; next++) {
         const input = inputs[next]!
         const stored = this.#find(tenant, input.name)
@@ -305,10 +309,12 @@ export class UserAdmin {
           user.passwordHash = passwordHash
         }
         const write = encodeUser(user)
+        needsDefault ||= hasDefaultRole(user)
         bytes += recordBytes(write)
         writes.push({ ...write, expected: stored?.version ?? 0, input })
       }
       if (writes.length === 0) continue
+      if (needsDefault) await storeEmptyDefault(this.#records, tenant)
       const result = await this.#records.write(
         writes.map(({ input: _, ...write }) => write),
         { onConflict: 'skip', countMax: this.#limitOf(tenant) },

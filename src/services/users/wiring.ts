@@ -5,6 +5,7 @@ import { describeEffect } from '../../model/rule-effects.ts'
 import { HiddenAddresses } from '../../node/hidden-addresses.ts'
 import type { NodeParts, ServingParts } from '../../node/wiring/parts.ts'
 import { topicPath } from '../diagnostics/topic-path.ts'
+import { withFormerDefault } from './default-role.ts'
 import { RoleAdmin } from './role-admin.ts'
 import { userRoutes } from './routes.ts'
 import { Tokens } from './tokens.ts'
@@ -13,7 +14,7 @@ import { gatesOfLimits, type LimitsGate } from './user-input.ts'
 
 /** Returns the routes for users, roles and tokens, and makes the gRPC services accept stored tokens. */
 export function wireUsers({ config, cluster, plugins, bans, ...parts }: ServingParts) {
-  const { records } = parts.ranges
+  const records = withFormerDefault(parts.ranges.records, parts.ranges.meta)
   const requireLimitsGate = limitsGateOf(parts)
   const clock = civilClock(parts.clock)
   const tokens = new Tokens(records, clock, plugins.settings)

@@ -5,6 +5,7 @@ import type { ClusterOverview } from '../../../src/services/overview/monitor.ts'
 import { Fleet } from '../../support/fleet.ts'
 import { Network } from '../../support/network.ts'
 import type { NodeProcess } from '../../support/node-process.ts'
+import { ALLOW_ALL } from '../../support/roles.ts'
 import { until } from '../../support/wait.ts'
 
 const reason = Network.unavailableReason()
@@ -44,6 +45,7 @@ test.skipIf(reason !== null)(
     await fleet.ready()
     const { nodes } = fleet
     const first = nodes[0]!
+    await first.call('PUT', '/tenants/default/roles/default', ALLOW_ALL)
     await first.call('POST', '/tenants/default/users', { name: 'device', password: 'secret' })
     const deciders = await until('the ranges share three nodes', async () => {
       const { tolerance, balancing } = await overviewOf(first)

@@ -5,6 +5,7 @@ import { encodeRole, encodeUser, type User } from '../../../src/auth/builtin/rec
 import { hashPasswordForMosquitto } from '../../../src/auth/password.ts'
 import type { RecordStore } from '../../../src/kv/client/record-store.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { ALLOW_ALL } from '../../support/roles.ts'
 import { until } from '../../support/wait.ts'
 
 const passwordHash = await hashPasswordForMosquitto('secret', 1)
@@ -44,7 +45,7 @@ beforeAll(async () => {
   const attached = () => attach.mock.calls.map(([records]) => records as RecordStore)
   const first = await startBroker({ set: ['plugins.auth=builtin', 'node.name=n1'] })
   nodes = [first]
-  await attached()[0]!.write([user('early')])
+  await attached()[0]!.write([user('early'), encodeRole({ tenant: 'default', name: 'default', ...ALLOW_ALL })])
   const seed = first.listeners.find(({ name }) => name === 'cluster')!.address
   const joining = ['plugins.auth=builtin', `cluster.seeds=${seed}`, 'node.roles=mqtt,api', 'node.stopSecondsMax=1']
   nodes.push(

@@ -123,21 +123,20 @@ test('roles apply in order, with placeholders, and changes reach connected clien
   expect([auth.generation > generation, may('status/c2'), one.all]).toEqual([true, [false, false], false])
 })
 
-test("the default role grants full access until the user's tenant defines it", async () => {
-  const { auth, connect, setUser, setRole, remove } = scene()
+test("the default role allows nothing until the user's tenant defines it, or has kept its full access", async () => {
+  const { auth, records, connect, setUser, setRole, remove } = scene()
   await setUser()
   const permissions = await connect()
+  const may = () => [permissions.all, permissions.publish('a', 0, false), permissions.subscribe('a', 0)]
   const { generation } = auth
-  await setRole('default', [], 'acme')
+  await setRole('default', [allow('both', '#')], 'acme')
   await setUser({ name: 'somebody-else' })
-  expect([permissions.all, auth.generation]).toEqual([true, generation])
+  expect([may(), auth.generation]).toEqual([[false, false, false], generation])
   await setRole('default', [allow('subscribe', '#')])
-  expect([permissions.all, permissions.publish('a', 0, false), permissions.subscribe('a', 0)]).toEqual([
-    false,
-    false,
-    true,
-  ])
+  expect(may()).toEqual([false, false, true])
   await remove('roles', 'default')
+  expect(may()).toEqual([false, false, false])
+  await records.write([encodeRole({ tenant: 'default', name: 'default', rules: [], initial: true })])
   expect(permissions.all).toBe(true)
   await setRole('guard', [deny('secret')])
   await setUser({ roles: ['guard', 'default'] })
@@ -145,7 +144,8 @@ test("the default role grants full access until the user's tenant defines it", a
 })
 
 test('disabling or deleting a user revokes its connections and wills, even if it is created again', async () => {
-  const { auth, connect, setUser, remove } = scene()
+  const { auth, connect, setUser, setRole, remove } = scene()
+  await setRole('default', [allow('both', '#')])
   const mayPublishWill = () =>
     auth.mayPublishWill({ tenant: DEFAULT_TENANT, user: 'alice', clientId: 'c1' }, { topic: 'a' })
   await setUser()

@@ -80,7 +80,10 @@ test('no edit brings a deleted user back', async () => {
   await remove()
   await start('invited', OTHER)
   await start('a', { ...OLD, backendRole: 'backend' })
-  expect([user(), records.count('roles')]).toEqual([null, 1])
+  expect([user(), records.get({ table: 'roles', tenant: 'default', name: 'backend' })]).toEqual([
+    null,
+    expect.anything(),
+  ])
   cluster.state.settings.delete(sectionOf(FIRST_USER_KIND))
   const node = await start('a', OLD)
   await node.apply(NEW, WAIT_MS)
@@ -146,7 +149,7 @@ test.each([false, true])('a block that returns undoes no command (earlier releas
   await remove()
   await records.write([{ table: 'roles', tenant: 'default', name: 'backend', value: null }])
   await revert()
-  expect([user(), records.count('roles')]).toEqual([null, 0])
+  expect([user(), records.get({ table: 'roles', tenant: 'default', name: 'backend' })]).toEqual([null, null])
   expect(reported).toEqual([
     ...['create backend true', 'create admin true'],
     ...['set password admin false', 'set password admin false'],

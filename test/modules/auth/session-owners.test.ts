@@ -1,4 +1,5 @@
 /** Who may use a client id and its session, on two real nodes whose listeners have different providers. */
+
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -10,6 +11,7 @@ import { numbered } from '../../compat/data-directory.ts'
 import { Installation } from '../../compat/installation.ts'
 import { builtMain } from '../../support/build.ts'
 import { killNodes, type NodeProcess } from '../../support/node-process.ts'
+import { ALLOW_ALL } from '../../support/roles.ts'
 import { until } from '../../support/wait.ts'
 
 const SECRET = 'a-secret-of-more-than-thirty-two-bytes'
@@ -69,6 +71,7 @@ beforeAll(async () => {
   ]
   first = await flockmq.start(join(scratch, 'n1'), [...common, 'node.name=n1'])
   await first.ready()
+  await first.call('PUT', '/tenants/default/roles/default', ALLOW_ALL)
   const hash = await hashPasswordForMosquitto('pw', 1)
   const rows = Object.entries(BOUND).map(([name, id]) => `${name},${hash},${id}\n`)
   await command(['users', 'import', '-', '--format', 'csv'], `name,password_hash,client_id\n${rows.join('')}`)
@@ -144,10 +147,20 @@ test.each([
   ['member', '$share/g/member'],
 ])('another user neither resumes nor replaces the session %s, which holds messages', async (id, filter) => {
   await leaveBacklog(id, user('alice'), QUEUED, filter)
-  for (const login of [user('bob', second), anonymous()]) expect(await codeOf(id, login)).toBe(0x87)
+  for (const login of [user('bob', second), anonymous()])
+    for (const clean of [false, true]) expect(await codeOf(id, { ...login, clean })).toBe(0x87)
   const owner = await connect(id, user('alice'))
   expect(owner.connack.sessionPresent).toBe(true)
   expect(String((await owner.next('publish')).payload)).toBe(QUEUED[0])
+})
+
+test('Clean Start discards a backlog only for its own user, and a refused client leaves the owner connected', async () => {
+  await leaveBacklog('back-end', user('alice'))
+  const owner = await expectBacklog('back-end', user('alice'), true)
+  expect(await codeOf('back-end', { ...user('bob'), clean: true })).toBe(0x87)
+  await owner.publish('still', 'connected')
+  await connect('back-end', { ...user('alice', second), clean: true })
+  expect(await codeOf('back-end', { ...user('bob'), clean: true })).toBe(0)
 })
 
 test('each change of user replaces an empty session', async () => {
@@ -160,5 +173,6 @@ test('with sessionOwner client-id, any user resumes a session whose id is not bo
   await command(['settings', 'set', 'default', 'sessionOwner=client-id'])
   await leaveBacklog('shared', user('alice'))
   await expectBacklog('shared', user('bob'), true)
+  expect(await codeOf('shared', { ...user('alice'), clean: true })).toBe(0)
   await expectReserved('billing', 'service')
 })

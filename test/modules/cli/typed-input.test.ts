@@ -1,10 +1,12 @@
 /** Input that is legal, but probably not what the user meant. */
+
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import { formatInBothZones, zoneAdvice } from '../../../src/services/streams/cli/times.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
 import { rawConnect } from '../../support/raw-connect.ts'
+import { ALLOW_ALL } from '../../support/roles.ts'
 import { temporaryFolder } from '../plugin/helpers.ts'
 import { runCli } from './run-cli.ts'
 
@@ -131,11 +133,20 @@ test.each([
   expect(await runCli(line.split(' '))).toMatchObject(expected)
 })
 
-test('users add warns while a user without a role has full access', async () => {
-  const add = (name: string) => cli('users', 'add', name, '--no-password')
-  expect(await add('open')).toMatchObject({ code: 0, stderr: expect.stringContaining('has full access') })
-  await api('PUT', 'roles/default', { rules: [{ effect: 'allow', action: 'both', topics: ['a/#'] }] })
-  expect(await add('limited')).toMatchObject({ code: 0, stderr: '' })
+test('users add without a role says what the user may do, and names the roles', async () => {
+  const warningOf = async (name: string) => {
+    const { code, stderr } = await cli('users', 'add', name, '--no-password')
+    expect(code).toBe(0)
+    return stderr
+  }
+  await api('PUT', 'roles/sensor', { rules: [] })
+  expect(await warningOf('closed')).toMatch(/which allows nothing.*The roles are: .*sensor/)
+  await api('PUT', 'roles/default', ALLOW_ALL)
+  expect(await warningOf('open')).toContain('has full access')
+  expect(await cli('users', 'add', 'assigned', '--no-password', '--role', 'sensor')).toMatchObject({
+    code: 0,
+    stderr: '',
+  })
 })
 
 test.each([

@@ -109,6 +109,7 @@ describe.concurrent('against FlockMQ', () => {
     const secrets = join(directory, 'secrets.csv')
     const rules = ['allow publish bench/+/+/%c', 'allow subscribe bench/+/cmd/%c/#']
     await runCli(['roles', 'set', 'device', ...rules, '--api', own.api])
+    await runCli(['roles', 'set', 'default', 'allow both #', '--api', own.api])
     const input = 'name,client_id,roles\na,id-a,device\nb,id-b,device\nc,id-c,device\nreader,,\n'
     await runCli(['users', 'import', '-', '--generate', secrets, '--api', own.api], { input })
     const text = readFileSync(secrets, 'utf8')

@@ -1,4 +1,5 @@
 /** Runs the `flockmq` command with the files of `init --tls` and no memory setting, under the smallest supported limit. */
+
 import { randomBytes } from 'node:crypto'
 import mqtt, { type IClientOptions, type MqttClient } from 'mqtt'
 import { describe, expect, onTestFinished, test } from 'vitest'
@@ -8,6 +9,7 @@ import { MEMORY_BYTES_MIN } from '../../../src/config/memory-plan.ts'
 import { Fleet } from '../../support/fleet.ts'
 import { canLimitMemory, MemoryCgroup } from '../../support/memory-cgroup.ts'
 import type { NodeProcess } from '../../support/node-process.ts'
+import { ALLOW_ALL } from '../../support/roles.ts'
 import { until } from '../../support/wait.ts'
 
 const MIB = 1024 * 1024
@@ -58,6 +60,7 @@ function connect(node: NodeProcess, options: IClientOptions = {}): MqttClient {
 async function connectDevices(node: NodeProcess, prefix: string, secret: typeof SECRET): Promise<MqttClient[]> {
   const { password, passwordHash } = secret
   const users = Array.from({ length: DEVICES }, (_, i) => ({ name: `${prefix}-${i}`, passwordHash }))
+  await node.call('PUT', '/tenants/default/roles/default', ALLOW_ALL)
   await node.call('POST', '/tenants/default/user-batch', { users })
   const devices = users.map(({ name }) => connect(node, { clientId: name, username: name, password }))
   await untilConnected(node, devices)

@@ -1,8 +1,10 @@
 /** The limits of users, roles and groups, and the drop policy `refuse`, on two nodes with real clients. */
+
 import { type IClientOptions, type MqttClient, connect as open } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { hashPasswordForMosquitto } from '../../../src/auth/password.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
+import { ALLOW_ALL } from '../../support/roles.ts'
 import { until } from '../../support/wait.ts'
 
 const REFUSING = { queueMessagesMax: 5, queueDropPolicy: 'refuse' }
@@ -54,6 +56,7 @@ async function tenantWith(settings: object, limits: object = {}) {
     await client.endAsync()
   }
   if (Object.keys(settings).length > 0) await api('PUT', 'settings', { settings })
+  await api('PUT', 'roles/default', ALLOW_ALL)
   await api('POST', 'users', { name: 'u', passwordHash, limits })
   await until(() => api('GET', 'users/u', undefined, 1))
   return { api, connect, subscribeOffline }

@@ -78,7 +78,7 @@ export function Roles(): VNode {
             variant="ghost"
             icon="trash"
             label={`Delete ${visible(role.name)}`}
-            disabled={role.initial && role.limits === undefined}
+            disabled={role.name === 'default' && role.rules.length === 0 && role.limits === undefined}
             onClick={() => confirmDelete(role)}
           />
         </>
@@ -162,8 +162,8 @@ function confirmDelete({ tenant, name }: Role): void {
     ),
     message:
       name === 'default'
-        ? 'This resets the role: every user without a role gets full access to the tenant.'
-        : 'Its users lose its rules immediately, even while they are connected.',
+        ? 'The role then allows nothing. It cannot be deleted while a user has it, or has no role.'
+        : 'It cannot be deleted while a user has it. Clients that get it from a token or a certificate lose its rules.',
     action: 'Delete role',
     run: () => call('DELETE /tenants/{tenant}/roles/{name}', { params: { tenant, name } }),
     done: 'Role deleted',

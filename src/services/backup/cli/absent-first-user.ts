@@ -1,5 +1,5 @@
 /**
- * An empty node creates the configured first user and its role before a restore can begin. If the backup lacks them,
+ * An empty node creates the configured first user and its roles before a restore can begin. If the backup lacks them,
  * they were deleted in its cluster, and the unchanged configuration must not bring them back.
  */
 
@@ -48,7 +48,9 @@ export class AbsentFirstUser {
     if (this.#action !== 'delete') return
     for (const { table, tenant, name } of this.#rows) {
       const request = { to: 'delete what the configuration created', params: { tenant, name } }
-      await apiRequestTo(target, `DELETE /tenants/{tenant}/${table}/{name}`, request)
+      if (table === 'users') await apiRequestTo(target, 'DELETE /tenants/{tenant}/users/{name}', request)
+      // Only the first user can have the role, and the backup's replaces that user.
+      else await apiRequestTo(target, 'DELETE /tenants/{tenant}/roles/{name}', { ...request, query: { force: true } })
     }
   }
 
@@ -62,7 +64,7 @@ export class AbsentFirstUser {
       } else if (this.#action === 'delete') {
         report.warnings.push(`${this.#isDryRun ? 'A restore deletes' : 'Deleted'} ${fact}`)
       } else {
-        const effect = table === 'users' ? 'Its first password logs in' : 'It allows every topic'
+        const effect = table === 'users' ? 'Its first password logs in' : 'It can be given to users'
         report.warnings.push(`Kept ${fact}. ${effect} until you run \`flockmq ${table} delete\``)
       }
     }

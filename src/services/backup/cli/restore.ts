@@ -11,6 +11,7 @@ import { type Target, targetOf } from '../../../cli/target.ts'
 import { recordKey } from '../../../connectors/manager/records.ts'
 import { DEFAULT_TENANT, isTenantName } from '../../../model/ids.ts'
 import { withEarlyOwnership } from '../../inbox/backup/owners.ts'
+import { toStoredRow } from '../../users/backup/networks.ts'
 import { type RecordCounts, type RecordType, readBackup } from '../format/index.ts'
 import { RestoreBatcher } from '../restore/batches.ts'
 import { OUTCOMES, type RestoreReport } from '../restore/report.ts'
@@ -250,6 +251,7 @@ async function send(run: Run, pass: Exclude<Pass, 'probe'>, absent?: AbsentFirst
     const batcher = new RestoreBatcher(format)
     let left = total
     let isConnectorPending = false
+    let isRolePending = false
     for await (const part of readBackup(format, backup.read())) {
       if (left === 0) break
       if (part.type !== 'records') continue
@@ -263,9 +265,17 @@ async function send(run: Run, pass: Exclude<Pass, 'probe'>, absent?: AbsentFirst
         // The outcome of a connector must be known before its queues are sent.
         if (record.type === 'connector') isConnectorPending = true
         else if (isConnectorPending && record.type === 'connectorQueue') {
-          for (const batch of batcher.cutConnectors()) await sender.send(batch)
+          for (const batch of batcher.cut('connector')) await sender.send(batch)
           await sender.flush()
           isConnectorPending = false
+        }
+        // What a user without a role gets depends on whether the backup has the role `default`.
+        const table = record.type === 'row' && pass === 'write' ? toStoredRow(record).table : null
+        if (table === 'roles') isRolePending = true
+        else if (isRolePending && table === 'users') {
+          for (const batch of batcher.cut('row')) await sender.send(batch)
+          await sender.flush()
+          isRolePending = false
         }
         if (backlogs.keeps(record)) for (const batch of batcher.add([record])) await sender.send(batch)
       }

@@ -67,9 +67,9 @@ export class RestoreBatcher {
     }
   }
 
-  /** Yields the current batch if it holds connectors. */
-  *cutConnectors(): Generator<RestoreBatch> {
-    if (this.#stage === 'connector') yield* this.#cut(false)
+  /** Yields the current batch if it belongs to this stage. */
+  *cut(stage: string): Generator<RestoreBatch> {
+    if (this.#stage === stage) yield* this.#cut(false)
   }
 
   *finish(): Generator<RestoreBatch> {

@@ -204,8 +204,7 @@ class RoleConverter {
     }
     this.#defaults = defaults
     if (!allows('unsubscribe')) conversion.note('permissive', access, 'clients may always unsubscribe')
-    // In FlockMQ, a user without roles gets the default role, which grants full access until an operator defines it. So
-    // define it with no rules. Otherwise a user added later without roles would have full access.
+    // A user without roles gets the default role, which may have kept full access in an upgraded cluster.
     conversion.roles.push({ tenant: DEFAULT_TENANT, name: DEFAULT_ROLE, rules: [] })
     for (const [name, role] of root.index('roles', 'rolename')) {
       const grants = readGrants(role, { where: root.where, name: `role ${name}` }, conversion)

@@ -13,6 +13,7 @@ import type { RowRecord } from '../../backup/format/index.ts'
 import { ofType, type RestoreStep } from '../../backup/stage.ts'
 import { rowOf, type TableBackup } from '../../backup/stages/tables.ts'
 import { newerQueueLimits } from '../user-input.ts'
+import { DEFAULT_ROLE_STAGE } from './default-role.ts'
 import { FIRST_USER_STAGE, supersedesFirstUser } from './first-user.ts'
 import { isNetworkLimited, limitedTable, toBackupRow } from './networks.ts'
 import { passwordFields, restoredMark } from './passwords.ts'
@@ -45,7 +46,7 @@ const USERS: TableBackup = {
 
 const TOKENS: TableBackup = { table: 'tokens', code: 3, check: (row) => encodeToken(decodeToken(row)) }
 
-export const USERS_BACKUP = { tables: [ROLES, USERS, TOKENS], stages: [FIRST_USER_STAGE] }
+export const USERS_BACKUP = { tables: [ROLES, USERS, TOKENS], stages: [FIRST_USER_STAGE, DEFAULT_ROLE_STAGE] }
 
 /** Returns the value of a user or role without those limits that this cluster cannot store. */
 function withStorableLimits({ parts, report }: RestoreStep, row: RowRecord, value: Uint8Array): Uint8Array {

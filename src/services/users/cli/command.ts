@@ -16,7 +16,7 @@ import { formatLimitPairs } from '../../../tenant/user-limits.ts'
 import { userWarnings } from '../../typing-warnings.ts'
 import { declareUsers, type Flags } from './declaration.ts'
 import { warnOfLoginObstacles } from './login-obstacles.ts'
-import { readsTenantFromUser, warnOfFullAccess } from './logins.ts'
+import { readsTenantFromUser, warnOfMissingRole } from './logins.ts'
 import { changedLimits, formatNext } from './options.ts'
 import { addPasswd } from './passwd.ts'
 import { addRoles } from './roles.ts'
@@ -77,7 +77,7 @@ async function addUser(flags: Flags<'add'>, login: string): Promise<number> {
     params: { tenant },
     body: { name, ...password, ...accessOf(flags), ...limits },
   }).catch((error: Error) => failWithAdvice(error, secret))
-  if (user.roles.length === 0) await warnOfFullAccess(target, tenant)
+  if (user.roles.length === 0) await warnOfMissingRole(target, tenant)
   if (!flags.json && user.warnings) process.stderr.write(formatWarnings(user.warnings))
   if (secret === null) return show(flags, user, () => `created ${tenant}/${name}\n${user.active ? '' : INACTIVE}`)
   return await showLogin(flags, user, secret, 'created')

@@ -17,7 +17,7 @@ import type { UserInput } from '../user-input.ts'
 import type { Flags } from './declaration.ts'
 import { openTwice, readFailure } from './list-file.ts'
 import { warnOfLoginObstacles } from './login-obstacles.ts'
-import { readsTenantFromUser, warnOfFullAccess } from './logins.ts'
+import { readsTenantFromUser, warnOfMissingRole } from './logins.ts'
 import { SecretIssuer } from './secret-issuer.ts'
 import { SecretsFile } from './secrets-file.ts'
 
@@ -72,7 +72,7 @@ export async function importUsers(file: string, given: Flags<'import'>): Promise
       }
       if (counts.created > createdBefore && !warnedTenants.has(tenant) && users.some(({ roles }) => !roles?.length)) {
         warnedTenants.add(tenant)
-        await warnOfFullAccess(target, tenant)
+        await warnOfMissingRole(target, tenant)
       }
       progress.update(() => `Sent ${sumOf(counts)} of ${total} users`)
     }

@@ -1,10 +1,13 @@
 /** Asks a node how it treats the logins of stored users. */
 
-import { DEFAULT_ROLE } from '../../../auth/builtin/records.ts'
+import { DEFAULT_ROLE, type RoleRule } from '../../../auth/builtin/records.ts'
 import { apiRequest, apiRequestTo } from '../../../cli/api-client.ts'
 import type { TenantFlags } from '../../../cli/common-options.ts'
 import { printFailure } from '../../../cli/report-error.ts'
 import type { Target } from '../../../cli/target.ts'
+import { markStray } from '../../../model/stray-characters.ts'
+
+const LISTED_ROLES_MAX = 20
 
 /** Whether the node reads the text before a `/` in a login as the tenant. Older nodes do not report it, and always do. */
 export async function readsTenantFromUser(flags: TenantFlags): Promise<boolean> {
@@ -18,17 +21,27 @@ export async function readsTenantFromUser(flags: TenantFlags): Promise<boolean> 
   return list.tenantFromUser ?? true
 }
 
-/** Warns if a user without a role may use every topic. Never rejects, because the user has already been created. */
-export async function warnOfFullAccess(target: Target, tenant: string): Promise<void> {
-  const request = { to: 'check the default role', params: { tenant, name: DEFAULT_ROLE } }
-  const role = await apiRequestTo(target, 'GET /tenants/{tenant}/roles/{name}', request).catch(() => null)
-  const allowsAll = (wanted: string): boolean => {
-    const rules = role!.rules.filter(({ action }) => action === 'both' || action === wanted)
-    return rules.find(({ effect, topics }) => effect === 'deny' || topics.includes('#'))?.effect === 'allow'
-  }
-  if (role !== null && !(allowsAll('publish') && allowsAll('subscribe'))) return
-  const advice = 'Give it one with `flockmq users set USER --role ROLE`, or restrict the role "default"'
+/** Warns that a user without a role gets the default role, and names the others. Never rejects, because the user has already been created. */
+export async function warnOfMissingRole(target: Target, tenant: string): Promise<void> {
+  const request = { to: 'list roles', params: { tenant }, query: { limit: LISTED_ROLES_MAX } }
+  const list = await apiRequestTo(target, 'GET /tenants/{tenant}/roles', request).catch(() => null)
+  const [role, ...others] = list?.roles ?? []
+  const names = [...others.map(({ name }) => markStray(name)), ...(list?.next ? ['...'] : [])]
+  const advice =
+    names.length === 0
+      ? 'Create a role with `flockmq roles set`, and assign it with `flockmq users set USER --role ROLE`'
+      : `Give it one with \`flockmq users set USER --role ROLE\`. The roles are: ${names.join(', ')}`
   printFailure(
-    `warning: a user without a role ${role === null ? 'may have' : 'has'} full access to all topics of tenant ${tenant}. ${advice}`,
+    `warning: a user without a role gets the role "${DEFAULT_ROLE}" of tenant ${tenant}${grantOf(role?.rules)}. ${advice}`,
   )
+}
+
+function grantOf(rules: readonly RoleRule[] | undefined): string {
+  if (rules === undefined) return ''
+  if (rules.every(({ effect }) => effect === 'deny')) return ', which allows nothing'
+  const allowsAll = (wanted: string): boolean => {
+    const matching = rules.filter(({ action }) => action === 'both' || action === wanted)
+    return matching.find(({ effect, topics }) => effect === 'deny' || topics.includes('#'))?.effect === 'allow'
+  }
+  return allowsAll('publish') && allowsAll('subscribe') ? ', which has full access to all topics' : ''
 }

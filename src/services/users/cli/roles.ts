@@ -46,7 +46,8 @@ export function addRoles(program: Command, finish: Finish) {
     )
   set.action(async (name, rules, flags) => finish(await setRole(name, rules, flags)))
   add('delete')
-    .description('Delete a role. Deleting the default role resets it to full access.')
+    .description('Delete a role that no user has. The default role then allows nothing.')
+    .option('--yes', 'also delete it if users have it; they lose its rules, including those that deny')
     .addHelpText('after', examples('flockmq roles delete sensor'))
     .action(async (name, flags) => finish(await deleteRole(name, flags)))
   return { list: roles, set }
@@ -92,10 +93,11 @@ async function setRole(name: string, texts: string[], flags: FlagsOf<typeof addR
   return show(flags, role, () => formatRoles([role]))
 }
 
-async function deleteRole(name: string, flags: TenantFlags): Promise<number> {
+async function deleteRole(name: string, flags: TenantFlags & { yes?: boolean }): Promise<number> {
   const deleted = await apiRequest(flags, 'DELETE /tenants/{tenant}/roles/{name}', {
     to: 'delete the role',
     params: { tenant: flags.tenant, name },
+    query: { force: flags.yes },
   })
   return show(flags, deleted, () => `deleted ${name}\n`)
 }

@@ -64,8 +64,7 @@ export function fieldOf(title: string): Field | undefined {
 
 /**
  * Maps the column titles or JSON keys of a user file to user fields. An unknown title is an error, because a
- * misspelled `roles` column would leave users with the default role, which grants full access. `ignoreUnknown` turns
- * this check off.
+ * misspelled `roles` column would leave users with the default role. `ignoreUnknown` turns this check off.
  */
 export function fieldsOf(titles: readonly string[], what: 'column' | 'field', ignoreUnknown = false): Field[] {
   const fields = titles.map((title) => {
@@ -88,7 +87,8 @@ export function toUser(fields: Fields, options: HashContext & { ignoreUnknown?: 
   if (isGiven(password)) user.password = textOf('password', password)
   if (isGiven(passwordHash)) user.passwordHash = hashOf(textOf('password_hash', passwordHash), fields, options)
   else if (passwordHash === null) user.passwordHash = null
-  if (roles !== undefined) user.roles = typeof roles === 'string' ? parseRoles(roles) : ((roles ?? []) as string[])
+  const names = typeof roles === 'string' ? parseRoles(roles) : (roles as string[] | null | undefined)
+  if (names != null) user.roles = names
   if (disabled !== undefined) user.disabled = booleanOf(disabled ?? false)
   if (clientId !== undefined) user.clientId = isGiven(clientId) ? textOf('client_id', clientId) : null
   if (namesLimit(limits) || (limits !== undefined && !options.ignoreUnknown)) user.limits = limitsOf(limits)
@@ -117,14 +117,20 @@ function limitsOf(value: unknown): UserLimitsInput | null {
 
 /**
  * Formats a user's roles as one CSV cell, separated by `|`. Uses a JSON array instead if a role name would be misread,
- * for example because it contains a separator.
+ * for example because it contains a separator, or if there is no role.
  */
 export function formatRoles(roles: readonly string[]): string {
-  return roles.some((role) => /[,;|]|^[\s[]|\s$/.test(role)) ? JSON.stringify(roles) : roles.join('|')
+  return roles.length === 0 || roles.some((role) => /[,;|]|^[\s[]|\s$/.test(role))
+    ? JSON.stringify(roles)
+    : roles.join('|')
 }
 
-function parseRoles(text: string): string[] {
-  if (!text.startsWith('[')) return text.split(/[,;|]/).flatMap((role) => role.trim() || [])
+/** Returns null for an empty cell. It is no instruction, because the role `default` may allow more than the user's own. */
+function parseRoles(text: string): string[] | null {
+  if (!text.startsWith('[')) {
+    const names = text.split(/[,;|]/).flatMap((role) => role.trim() || [])
+    return names.length === 0 ? null : names
+  }
   try {
     return JSON.parse(text)
   } catch {

@@ -1,4 +1,5 @@
 /** The listeners for HTTP and the limit `networks`, on one node with stored users. `origins` covers the publish stage. */
+
 import { execFile } from 'node:child_process'
 import { createHash, createHmac } from 'node:crypto'
 import { once } from 'node:events'
@@ -14,6 +15,7 @@ import { saltedDigestHash } from '../../../../src/auth/password-formats.ts'
 import { type Broker, type BrokerEvent, startBroker } from '../../../../src/index.ts'
 import { restore } from '../../../../src/services/backup/cli/restore.ts'
 import { repeatIfAllowed } from '../../../support/repeat.ts'
+import { ALLOW_ALL } from '../../../support/roles.ts'
 import { until } from '../../../support/wait.ts'
 import { bytesOf, FORMAT, recordsOf } from '../../services/backup/sample.ts'
 import { Authority } from '../listener/harness.ts'
@@ -76,8 +78,9 @@ async function api(method: string, path: string, body?: object): Promise<string>
   return await response.text()
 }
 
-function addUser(name: string, fields = {}, tenant = 'default'): Promise<string> {
-  return api('POST', `/tenants/${tenant}/users`, { name, passwordHash, ...fields })
+async function addUser(name: string, fields = {}, tenant = 'default'): Promise<string> {
+  await api('PUT', `/tenants/${tenant}/roles/default`, ALLOW_ALL)
+  return await api('POST', `/tenants/${tenant}/users`, { name, passwordHash, ...fields })
 }
 
 function addressOf(listener: string): { host: string; port: number } {

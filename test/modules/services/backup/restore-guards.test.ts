@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { FirstUser, firstUserKeys } from '../../../../src/auth/builtin/first-user.ts'
-import { encodeToken, encodeUser } from '../../../../src/auth/builtin/records.ts'
+import { encodeRole, encodeToken, encodeUser } from '../../../../src/auth/builtin/records.ts'
 import { generateSecret } from '../../../../src/auth/generated-secret.ts'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import { MASK } from '../../../../src/base/text/redaction.ts'
@@ -311,6 +311,24 @@ describe('the first user of a new cluster', () => {
       expect(await configured()).toEqual(['backend', 'admin'])
     }))
 
+  test('gives a user without a role full access only if the backup predates the stored role', () =>
+    withNewCluster(async () => {
+      const mayPublish = async (path: string) => {
+        const response = await api('GET', `/tenants/${path}/access?action=publish&topic=$any/topic`)
+        return ((await response.json()) as { allowed: boolean }).allowed
+      }
+      const rowsOf = (tenant: string, ...rows: BackupRecord[]) => rows.map((row) => ({ ...row, tenant }))
+      const closed: BackupRecord = { type: 'row', ...encodeRole({ tenant, name: 'default', rules: [] }) }
+      const file = await fileOf([...rowsOf('newer', closed, user('a')), ...rowsOf('older', user('a'))])
+      const output = await run(file)
+      expect(output.match(/Tenant \w+ has users without a role/g)).toEqual(['Tenant older has users without a role'])
+      expect([await mayPublish('older/users/a'), await mayPublish('newer/users/a')]).toEqual([true, false])
+      const { findings } = (await (await api('GET', '/doctor')).json()) as { findings: { message: string }[] }
+      expect(findings.map(({ message }) => message)).toContainEqual(
+        expect.stringMatching(/without a role.*0\.8\.0: older\. /),
+      )
+    }))
+
   test('is missing on a node without authentication, where a restore of users warns', async () => {
     broker = await startBroker(quiet)
     try {
@@ -329,9 +347,11 @@ describe('the first user of a new cluster', () => {
     await new FirstUser(options, parts.records, systemClock, silentLogger).start(30_000)
     await probe()
     new AbsentFirstUser(report, HEADER, { onConflict: 'fail' }).addTo(report)
-    expect(report).toMatchObject({ conflicts: 1, warnings: [] })
+    expect(report).toMatchObject({ conflicts: 2, warnings: [] })
     new AbsentFirstUser(report, HEADER, { onConflict: 'replace' }).addTo(report)
-    expect(report.warnings).toEqual([expect.stringContaining('Deleted user "admin"')])
+    expect(report.warnings).toEqual(
+      ['role "first-user"', 'user "admin"'].map((each) => expect.stringContaining(`Deleted ${each}`)),
+    )
   })
 
   const CHANGED = Buffer.from(

@@ -19,7 +19,8 @@ describe.skipIf(Hosts.unavailableReason())('three hosts', { tags: 'long', timeou
       const [first, second] = nodes
       const publish = ({ mqttUrl }: Host) => first.run('pub', '--url', mqttUrl, ...DEVICE, '-t', 'a', '-m', 'b')
       const expectOut = async (host: Host) => expect((await publish(host)).stderr).toMatch(/not authorized/i)
-      await first.ok('users', 'add', 'acme/sensor', '--no-password')
+      await first.ok('roles', 'set', 'sensor', 'allow publish a', '--tenant', 'acme')
+      await first.ok('users', 'add', 'acme/sensor', '--no-password', '--role', 'sensor')
       expect(await publish(second)).toMatchObject({ code: 0 })
       expect(await first.run('bans', 'add', 'certificate', 'sensor.pem')).toMatchObject({ code: 2 })
       await first.ok('certs', 'revoke', 'sensor.pem')

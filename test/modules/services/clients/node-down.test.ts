@@ -1,8 +1,10 @@
 /** The support commands still answer while one of three nodes is down. */
+
 import mqtt, { type IClientOptions } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { Fleet } from '../../../support/fleet.ts'
 import type { NodeProcess } from '../../../support/node-process.ts'
+import { ALLOW_ALL } from '../../../support/roles.ts'
 import { until } from '../../../support/wait.ts'
 
 const fleet = new Fleet()
@@ -19,6 +21,7 @@ beforeAll(async () => {
   ;[asked, used] = nodes as [NodeProcess, NodeProcess]
   await fleet.gatesOpen()
   await fleet.replicated(3)
+  await asked.call('PUT', '/tenants/default/roles/default', ALLOW_ALL)
   password = /fmq\w{24}/.exec((await asked.runUntilOk('users', 'add', 'dev', '--generate')).stdout)![0]
   const client = await until(() => connect('sleeper', { clean: false }))
   await client.subscribeAsync(['a/#', '$share/g/b'], { qos: 1 })

@@ -3,6 +3,7 @@ import { expect, test, vi } from 'vitest'
 import { problemOfError } from '../../../../src/api/problems.ts'
 import { BrokerError } from '../../../../src/base/errors.ts'
 import { ANONYMOUS } from '../../../../src/rpc/access/api-access.ts'
+import { storeEmptyDefault } from '../../../../src/services/users/default-role.ts'
 import { Tokens } from '../../../../src/services/users/tokens.ts'
 import { UserAdmin } from '../../../../src/services/users/user-admin.ts'
 import { MemoryRecords } from '../../../support/memory-records.ts'
@@ -60,6 +61,7 @@ test('a failed import returns its secrets, including those of a write with an un
   const inputs = Array.from({ length: 10_001 }, (_, index) => ({ name: `u${index}` }))
   const options = { ...SKIP, generate: true }
   await expect(users.import('default', inputs, options)).rejects.toThrow('at most 10000 secrets')
+  await storeEmptyDefault(records, 'default')
   const write = records.write.bind(records)
   vi.spyOn(records, 'write')
     .mockImplementationOnce(write)

@@ -96,7 +96,7 @@ test.each<[string, string | Buffer]>([
 ])('reads CSV: %s', async (_name, file) => {
   expect(await read(file)).toEqual([
     { name: 'zoë', password: 'p,"w', roles: ['a', 'b'], disabled: true },
-    { name: 'bob', password: 'pw', roles: [], disabled: false },
+    { name: 'bob', password: 'pw', disabled: false },
   ])
 })
 

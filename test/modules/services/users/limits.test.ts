@@ -27,14 +27,14 @@ function setUp(publishesPerSecondMax: number) {
   const routes: readonly ApiRoute[] = userRoutes(services as never)
   const as =
     (scope: string | null) =>
-    async (operation: string, body: unknown = null) => {
+    async (operation: string, body: unknown = null, query = {}) => {
       const [method, kind, name] = operation.split(/[ /]/)
       const path = `/tenants/:tenant/${kind}${name === undefined ? '' : '/:name'}`
       const route = routes.find((each) => each.method === method && each.path === path)!
       const caller = { name: 'token', role: 'admin', tenant: scope as TenantId | null } as const
       const request = {
         params: { tenant: 't', name },
-        query: {},
+        query,
         body,
         caller,
         holder: holderOf(caller, 't'),
@@ -67,7 +67,8 @@ test.each([
   ] as const
   for (const [operation, body] of changes)
     await expect(admin(operation, body)).rejects.toMatchObject({ code: 'NOT_AUTHORIZED' })
-  expect([records.count('users', 't'), records.count('roles', 't')]).toEqual([1, 0])
+  expect(records.count('users', 't')).toBe(1)
+  expect(await admin('GET roles/default')).not.toHaveProperty('limits')
   for (const [operation, body] of changes) await operator(operation, body)
   expect([records.count('users', 't'), records.count('roles', 't')]).toEqual([5, 1])
 })
@@ -112,9 +113,10 @@ test.each([
   await admin('PUT roles/open', { rules: [] })
   await admin(`PUT roles/${role}`, { limits })
   await admin('POST users', { name: 'device', roles })
-  await expect(admin(`DELETE roles/${role}`)).rejects.toThrow(
+  await expect(admin(`DELETE roles/${role}`, null, { force: true })).rejects.toThrow(
     'would lift the network limit of its users, such as "device"',
   )
   await admin('PUT users/device', { limits })
-  expect(await admin(`DELETE roles/${role}`)).toEqual({ deleted: role })
+  await expect(admin(`DELETE roles/${role}`)).rejects.toThrow('users have it, such as "device"')
+  expect(await admin(`DELETE roles/${role}`, null, { force: true })).toEqual({ deleted: role })
 })

@@ -101,7 +101,7 @@ test('lists are paged', async () => {
   expect((await call('GET /tenants/paged/users?after=b')).json).toMatchObject({ users: [{ name: 'c' }], next: null })
   await call('PUT /tenants/paged/roles/a', { rules: [] })
   const { json } = await call('GET /tenants/paged/roles')
-  expect(json).toMatchObject({ roles: [{ name: 'default', initial: true }, { name: 'a' }] })
+  expect(json).toMatchObject({ roles: [{ name: 'default', rules: [], initial: false }, { name: 'a' }] })
 })
 
 test("a tenant's stored token is confined to it, and deleting it ends its streams", async () => {
