@@ -417,10 +417,12 @@ export const HARD_PROGRAMS: HardProgram[] = [
       cluster ${SLOW}
       away crowd topic=t/# qos=1 count=4
       c connect
-      b publish topic=t/a,t/b qos=1 count=6 wait=no
-      c publish topic=t/b,t/a qos=1 count=6 wait=no
-      http batch topic=t/a,t/b,t/c qos=1 count=9 wait=no
-      rest batch topic=t/c,t/b,t/a qos=1 count=9`,
+      b publish topic=t/a,t/a,t/b qos=1 count=3 wait=no
+      c publish topic=t/c qos=1
+      c sleep ms=40
+      c publish topic=t/b qos=1 wait=no
+      c sleep ms=20
+      http batch topic=t/a,t/b qos=1 count=2`,
   },
   {
     kind: `the retained store disagrees on the order${BROADCAST}`,

@@ -157,10 +157,25 @@ describe('on a healthy cluster', () => {
     }
     await resolve(Promise.all(acks))
     await it.world.run(500)
-    expect(start.mock.calls.map(([{ messages }]) => messages.length)).toEqual([1, 7, 1])
-    // The small one follows its publisher's walk, which the other publisher's next message can still join.
-    const expected = [0, 1, 2, 3, 4, 5, 6, 8, 7, 9].map((i) => payloads[i])
-    expect(few.map(({ got }) => got)).toEqual(few.map(() => expected))
+    expect(start.mock.calls.map(([{ messages }]) => messages.length)).toEqual([1, 6, 2])
+    expect(few.map(({ got }) => got)).toEqual(few.map(() => payloads))
+  })
+
+  test('the publishers of a shared walk go on in the order in which their next messages arrived', async () => {
+    const fleet = await fleetOn(it)
+    const [one, two] = [await fleet.client(first, 'one'), await fleet.client(first, 'two')]
+    delayInserts(first, 20)
+    const publish = async (client: ScriptedClient, payload: string) => {
+      void client.publish(ALL, payload)
+      await it.world.run(10)
+    }
+    const started = one.publish(ALL, 'a')
+    await publish(one, 'b')
+    await publish(two, 'c')
+    await resolve(started)
+    await publish(two, 'd')
+    await publish(one, 'e')
+    await fleet.expectAll('a', 'b', 'c', 'd', 'e')
   })
 
   test("a walk that publishers share takes no other topic, which would delay the others' acknowledgements", async () => {

@@ -53,12 +53,11 @@ export class BroadcastTopics {
     return before
   }
 
-  /** Frees the topics of a broadcast. `first` runs before their waiters, because its messages may have arrived earlier. */
-  release(tenant: TenantId, names: Iterable<string>, holder: Broadcast, first: () => void): void {
+  /** Frees the topics of a broadcast, and lets their waiters go on. */
+  release(tenant: TenantId, names: Iterable<string>, holder: Broadcast): void {
     const keys = Array.from(names, (name) => keyOf(tenant, name))
     const freed = keys.filter((key) => this.#topics.get(key)?.holder === holder)
     for (const key of freed) this.#topics.get(key)!.holder = null
-    first()
     const moving = new Set(freed.flatMap((key) => this.#topics.get(key) ?? []))
     for (let topic = nextToMove(moving); topic !== null; topic = nextToMove(moving)) {
       const { arrival, resume } = topic.waiters.shift()!

@@ -70,7 +70,7 @@ export class SessionBroadcasts {
   obstacle(tenant: TenantId, message: Candidate, context: PublishContext): Wait | null {
     const holder = this.#topics.holderOf(tenant, message.topic)
     // A publisher's messages are in one broadcast at a time, or they would lose their order across topics.
-    const joins = holder !== null && (context.broadcast ?? holder) === holder && this.mayJoin(holder, message)
+    const joins = holder !== null && (context.broadcast ?? holder) === holder && this.#hasSpace(holder, message)
     const wait = this.#topics.obstacle(tenant, message.topic, joins, context.arrival ?? Infinity)
     if (joins && wait === null && context.broadcast !== holder) {
       holder.isShared = true
@@ -79,21 +79,30 @@ export class SessionBroadcasts {
     return wait
   }
 
-  /** Whether a message can be added to a broadcast, instead of waiting for its end. */
-  mayJoin(broadcast: Broadcast, message: Candidate): boolean {
+  /**
+   * Whether a publisher's next message goes to the publish stage before the end of its broadcast. It then joins that, or
+   * keeps its place among the messages that wait for the topic.
+   */
+  mayJoin(broadcast: Broadcast, message: Message): boolean {
+    const isOnItsTopic = this.#topics.holderOf(broadcast.tenant, message.topic) === broadcast
+    // The other publishers in a shared broadcast would have to wait for a topic that is not theirs.
+    return isOnItsTopic ? broadcast.isOpen : !broadcast.isShared && this.#hasSpace(broadcast, message)
+  }
+
+  /** Whether a message is a broadcast, and can be added to this one. */
+  #hasSpace(broadcast: Broadcast, message: Candidate): boolean {
     const { tenant } = broadcast
     const sessions = broadcast.isOpen ? this.#sessionsOf(tenant, message) : 0
     // A queue that is nearly full has its space checked for each message, by the outcome of the one before.
     if (sessions === 0 || (message.qos > 0 && this.#parts.inbox.fullQueues.watches(tenant))) return false
-    // The other publishers would have to wait for a topic that is not theirs.
-    if (broadcast.isShared && this.#topics.holderOf(tenant, message.topic) !== broadcast) return false
     if (reaches('walkMessagesMax', broadcast.messages.length)) return false
     return broadcast.copies === 0 || !exceeds('walkCopiesMax', broadcast.copies + sessions)
   }
 
-  /** Whether the message is a broadcast that goes on now, because the one that it has waited for has ended. */
+  /** Whether a broadcast is ending, and the message will only start the next one, join it or wait for it. */
   isReleased(tenant: TenantId, message: Message): boolean {
-    return this.#opened !== null && this.#sessionsOf(tenant, message) > 0
+    if (this.#opened === null) return false
+    return this.#topics.holderOf(tenant, message.topic) !== null || this.#sessionsOf(tenant, message) > 0
   }
 
   /** Returns the number of sessions in a message's walk, or 0 if it is no broadcast. */
@@ -157,7 +166,9 @@ export class SessionBroadcasts {
     const topics = new Set(job.messages.map(({ message }) => message.topic))
     const outer = this.#opened
     this.#opened = []
-    this.#topics.release(job.tenant, topics, job, () => job.end())
+    // Its publishers go on first, so that their next messages on its topics take their places among the waiters.
+    job.end()
+    this.#topics.release(job.tenant, topics, job)
     for (const next of this.#opened) next.isOpen = false
     this.#opened = outer
   }

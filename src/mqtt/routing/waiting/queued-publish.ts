@@ -151,7 +151,7 @@ export abstract class QueuedPublish implements Entry {
     })
   }
 
-  /** The broadcasts that have waited for an earlier one need no turn. They add no writes now, and must start together. */
+  /** The messages that go on at the end of a broadcast need no turn, unless they add writes now. They would lose their order. */
   #awaitTurn(): Wait | null {
     if (this.#hasTurn || (this.hadTurn && !this.hasWaited)) return null
     if (this.stage.router.broadcasts.isReleased(this.tenant, this.message)) return null
