@@ -46,6 +46,7 @@ export const DROP_REASONS = [
   'invalid-topic', // A publish to $delayed/ has a malformed delay, or an inner topic that is not allowed
   'rule-refused', // A rule refused the message
   'rule-dropped', // A rule with `drop` discarded the message
+  'rate', // An ended connection's publish still waited for a rate when its will, its client's next publish or a stop was due
 ] as const
 export type DropReason = (typeof DROP_REASONS)[number]
 

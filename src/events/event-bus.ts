@@ -22,6 +22,7 @@ const DROP_REASON_CODES: { readonly [Reason in DropReason]?: number } = {
   'too-large': 0x95,
   'not-authorized': 0x87,
   quota: 0x97,
+  rate: 0x96,
   overload: 0x97,
   unavailable: 0x88,
   unroutable: 0x83,

@@ -155,12 +155,14 @@ export class MqttServer implements MetricSource {
 
   /**
    * Closes the listeners, sends DISCONNECT to MQTT 5 clients and marks every persistent session offline. The publishes
-   * that were read are still routed. Waits at most `msMax`. The cluster marks any remaining sessions offline when it fences this node, and publishes their wills at
+   * that were read are still routed, unless they wait for a rate.
+   * Waits at most `msMax`. The cluster marks any remaining sessions offline when it fences this node, and publishes their wills at
    * its own pace.
    */
   async stop(msMax = STOP_MS_MAX): Promise<void> {
     const { admission } = this.#services
-    this.#stopping = this.#parts.router.queueStage.isStopping = true
+    this.#stopping = true
+    this.#parts.router.beginStop()
     this.#parts.table.keptRoutes?.suspend()
     this.redirector.reopen()
     admission.close()

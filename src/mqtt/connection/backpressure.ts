@@ -70,6 +70,10 @@ export class Backpressure {
     return this.isHeld && this.#counts[BACKPRESSURE_REASONS.indexOf(reason)]! > 0
   }
 
+  get hasRate(): boolean {
+    return this.has('tenant-rate') || this.has('client-rate')
+  }
+
   hold(reason: BackpressureReason, queue: string | undefined, scope: HoldScope): void {
     if (queue !== undefined) this.#queues[reason] = queue
     this.#count(reason, 1)

@@ -35,6 +35,7 @@ import { decodedBytes, REQUEST_BYTES } from '../memory/input-memory.ts'
 import type { Services } from '../services.ts'
 import { Backpressure, type BackpressureControl, type BackpressureReason, type HoldScope } from './backpressure.ts'
 import type { Client } from './client-info.ts'
+import { ClosedInput, type InputParser } from './closed-input.ts'
 import { endInSlices } from './end-in-slices.ts'
 import { type ForeignProtocol, foreignProtocolOf } from './foreign-protocol.ts'
 import { LargePackets, type Stoppable } from './large-packets.ts'
@@ -52,12 +53,6 @@ const SLOW_SHARE = 0.9
 
 /** Error codes with which a transport closes itself because of what the client sent. */
 const TRANSPORT_VIOLATION = /^(WS_ERR_|ERR_SSL_)/
-
-/**
- * Maximum time in ms to read the rest of a closed connection's input. The limit is short because a reconnecting client
- * with a will must wait for that, to see whether a DISCONNECT discards the will.
- */
-const REST_OF_INPUT_MS = 1_000
 
 /** What a paused connection reads ahead: the first while the process has memory to spare, and otherwise the second. */
 export const READ_AHEAD_BYTES_MAX = 512 * 1024
@@ -86,6 +81,8 @@ export type ConnectionServices = Services<
 export interface SessionHandler extends Client {
   /** True if admission control has already scheduled this new connection. */
   readonly isAdmitted: boolean
+  /** Null if the client has no will. */
+  readonly willDelaySeconds: number | null
   /** Charges a decoded CONNECT, before {@link onPacket}. */
   chargeConnect(bytes: number): void
   onPacket(packet: Packet): void
@@ -119,14 +116,36 @@ export interface DeliveryHandler {
   readonly inFlight: number
 }
 
-export class Connection implements ReadControl, BackpressureControl, RequestLimit, QueueLink, Step, Stoppable {
+/**
+ * ```
+ * connecting <-> watching
+ *     |------------'
+ *     +-> open -> routing -> finished
+ *     +-----------------------^
+ * ```
+ *
+ * `watching` is `connecting`, but the socket is read during pauses. `routing` lasts from the close of the session until
+ * the publishes that were read have left the queue.
+ */
+type State = 'connecting' | 'watching' | 'open' | 'routing' | 'finished'
+
+/** What ends an open session, once the requests before it have been handled. */
+interface Ending {
+  /** A `withdrawal` is a DISCONNECT that discards the will. A `violation` also waits for the queued publishes. */
+  cause: 'withdrawal' | 'departure' | 'violation'
+  end(): void
+}
+
+export class Connection
+  implements ReadControl, BackpressureControl, RequestLimit, QueueLink, InputParser, Step, Stoppable
+{
   readonly output: WriteBuffer
   /** The account of the client's input, until it has taken effect. */
   readonly memory: MemoryAccount
   /** Allocated by a hold, and dropped by the periodic check after the last release. */
   backpressure: Backpressure | null = null
-  /** True while the session is open, and after that until the publishes that were read have left the queue. */
-  takesPublishes = false
+  /** Set when an open session closes. */
+  closedInput: ClosedInput | null = null
   readonly #transport: Transport
   readonly #reader: FrameReader
   readonly #client: SessionHandler
@@ -134,30 +153,19 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   #inbound: PublishHandler | null = null
   #deliveries: DeliveryHandler | null = null
   #readBytes = 0
-  #open = false
-  /** Number of outstanding requests to pause reading from the client. Nothing is read while it is above 0. */
+  #state: State = 'connecting'
+  /** `closing` means that the client's close was read ahead. It is reported once the input before it has been handled. */
+  #socket: 'open' | 'closing' | 'closed' = 'open'
+  /** Number of outstanding requests to pause reading from the client, or Infinity once all further input is irrelevant. */
   #pauses = 0
   /** Those among them that keep packets in order, which end with the session. */
   #orderPauses = 0
   /** Number of consecutive periodic checks that found reads paused, up to `thresholds.readAheadAfterChecks`. */
   #pausedChecks = 0
-  /** True until reading ahead has reached its bound. A rate that begins a new pause for each packet must not end it. */
-  #wantsMoreAhead = false
-  #isReplaced = false
-  /** True if the client's close was read ahead. It is reported once the input before it has been handled. */
-  #closeIsDeferred = false
   #parsing = false
   /** The input that was read during a long pause, or was unhandled at the close. It precedes that of `#reader`. */
   #ahead: ReadAhead | null = null
-  /** True while the socket of a closed connection is still read. */
-  #readsRest = false
-  /** True once a DISCONNECT or an error has made all further input irrelevant. */
-  #isInputOver = false
-  /** Ends the session, once the queue no longer needs it. */
-  #ending: (() => void) | null = null
-  /** True if that is for a violation, which also waits for the queued publishes. */
-  #hasViolation = false
-  #onFinished: (() => void) | null = null
+  #ending: Ending | null = null
   #pendingRequests = 0
   #requestBytes = 0
   #large: LargePackets | null = null
@@ -166,17 +174,11 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   #stateBytes = 0
   /** Enforces the tenant's per-client limits on publishes and bytes read. Null if neither limit is set. */
   #rateLimiter: ClientRateLimiter | null = null
-  #overRate = false
-  #metered = false
   #throttledWriter: ThrottledWriter | null = null
   /** The output that TLS has yet to get, from {@link flushAll} until {@link end}. */
   #unwritten: Buffer[] | null = null
-  /** True once the first byte has arrived from the client. */
-  #hasInput = false
+  /** True from a `client.slow` event until the output has drained. */
   #slow = false
-  #transportClosed = false
-  /** True if the socket is read even while parsing is paused. See {@link watchForClose}. */
-  #watchesForClose = false
 
   constructor(transport: Transport, client: SessionHandler, services: ConnectionServices) {
     this.#transport = transport
@@ -196,6 +198,22 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   get tenant(): string {
     return this.#client.tenant
+  }
+
+  get #open(): boolean {
+    return this.#state === 'open'
+  }
+
+  get takesPublishes(): boolean {
+    return this.#state === 'open' || this.#state === 'routing'
+  }
+
+  get isInputOver(): boolean {
+    return this.#pauses === Number.POSITIVE_INFINITY
+  }
+
+  get waitsForRate(): boolean {
+    return this.backpressure?.hasRate === true
   }
 
   /** Bytes read from the client since the connection was accepted. */
@@ -230,8 +248,8 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     this.#transport.boundary?.lift()
     this.#inbound = inbound
     this.#deliveries = deliveries
-    this.#open = this.takesPublishes = true
     this.#stopWatching()
+    this.#state = 'open'
     this.applyRateLimits()
   }
 
@@ -267,20 +285,22 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   /**
    * Answers the pings of a client whose reads have been paused for long, so that it does not take a slow broker for a
-   * dead one. Called periodically.
+   * dead one. Reading ahead for them also finds the end of its input. Called periodically.
    */
-  answerPings(): void {
+  checkInput(): void {
     if (this.#pauses === 0) this.#pausedChecks = 0
     else if (this.#pausedChecks < thresholds.readAheadAfterChecks) this.#pausedChecks++
-    if (!this.#readsAhead) return
-    crossed('readAheadAfterChecks')
-    this.#services.inbox.lease.check(this.#services.clock.monotonic())
-    if (this.#open) this.#readAhead()
+    if (this.#readsAhead) {
+      crossed('readAheadAfterChecks')
+      this.#services.inbox.lease.check(this.#services.clock.monotonic())
+      if (this.#open) this.#readAhead()
+    }
+    this.#endForWill()
   }
 
   get #readsAhead(): boolean {
     const isBehind = this.#pausedChecks >= thresholds.readAheadAfterChecks
-    return isBehind && this.#open && !this.#transportClosed && !this.#isInputOver
+    return isBehind && this.#open && this.#socket === 'open' && !this.isInputOver
   }
 
   /**
@@ -297,8 +317,8 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     if (ahead.pings > 0 && mayWrite && (!output.suspended || inbox.lease.answersPings))
       output.writeAhead(this.#pingResponses(ahead))
     const bytes = ahead.bytes + 2 * ahead.pings + this.#reader.bufferedBytes
-    this.#wantsMoreAhead = !ahead.hasEnded && bytes < Math.min(this.#readAheadBytesMax, this.memory.shareBytes)
-    if (this.#wantsMoreAhead) this.#transport.resume()
+    ahead.wantsMore = !ahead.hasEnded && bytes < Math.min(this.#readAheadBytesMax, this.memory.shareBytes)
+    if (ahead.wantsMore) this.#transport.resume()
     else this.#transport.pause()
   }
 
@@ -349,46 +369,27 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
    * it between {@link end} and {@link closed}.
    * @param keepsPublishes true if the publishes in it are still routed
    * @param hasWill true to search it for a DISCONNECT, which must still discard the will [MQTT-3.14.4-3]
-   * @returns whether it has such a DISCONNECT, or null if nothing is read
    */
-  readRest(keepsPublishes: boolean, hasWill: boolean): Promise<boolean> | null {
+  readRest(keepsPublishes: boolean, hasWill: boolean): void {
     const isUnhandled = this.#pauses > 0 || this.#parsing
-    if (!this.#open || this.#isInputOver || (keepsPublishes ? !isUnhandled && !hasWill : !hasWill || this.#parsing)) {
-      this.dropInput()
-      return null
-    }
-    const transport = this.#transport
-    const { clock, defer } = this.#services
-    const ahead = this.#ensureAhead()
-    if (!keepsPublishes) this.dropInput()
+    const isWanted = keepsPublishes ? isUnhandled || hasWill : hasWill && !this.#parsing
+    const ahead = this.#open && !this.isInputOver && isWanted ? this.#ensureAhead() : null
+    if (ahead === null || !keepsPublishes) this.dropInput()
+    if (!this.#open) return
+    this.closedInput = new ClosedInput(this, this.#client, this.#inbound!, this.#services, ahead)
+    if (ahead === null) return
     ahead.take(this.#reader)
     ahead.bytesMax = Math.min(ahead.bytesMax, this.#readAheadBytesMax)
-    if (ahead.hasEnded || this.#transportClosed) return Promise.resolve(ahead.isDisconnected)
-    this.#readsRest = true
-    return new Promise((resolve) => {
-      const done = () => {
-        if (!this.#readsRest) return
-        this.#readsRest = false
-        cancel()
-        transport.onData = () => {}
-        resolve(ahead.isDisconnected)
-        if (this.#isReplaced) this.replaced()
-        this.#parseRest()
-      }
-      const cancel = clock.after(REST_OF_INPUT_MS, done)
-      transport.onData = (chunk) => {
-        this.#readBytes += chunk.length
-        this.#client.traffic.read(chunk.length)
-        ahead.uncharged += chunk.length
-        this.#reader.push(chunk)
-        ahead.take(this.#reader)
-        this.#chargeInput()
-        if (ahead.hasEnded) done()
-      }
-      transport.onClose = done
-      // If reads were not paused, the next I/O poll delivers all remaining input.
-      if (this.#pauses === 0) defer(() => defer(done))
-    })
+    this.closedInput.read(this.#socket === 'open' ? this.#transport : null, this.paused)
+  }
+
+  takeRest(ahead: ReadAhead, chunk: Buffer): void {
+    this.#readBytes += chunk.length
+    this.#client.traffic.read(chunk.length)
+    ahead.uncharged += chunk.length
+    this.#reader.push(chunk)
+    ahead.take(this.#reader)
+    this.#chargeInput()
   }
 
   /**
@@ -396,7 +397,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
    * Resolves when those have left the queue. Returns null if there are none.
    */
   closed(): Promise<void> | null {
-    this.#open = false
+    this.#state = this.#open ? 'routing' : 'finished'
     this.#ending = null
     this.backpressure?.close()
     this.#pauses -= this.#orderPauses
@@ -405,81 +406,72 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     if (this.#ahead === null) this.dropInput()
     // The requests of a closed session may never end. The rest of its input is bounded, and still meets the tenant's limit.
     if (this.backpressure?.has('client-writes')) this.release('client-writes')
-    this.#parseRest()
-    return this.takesPublishes ? new Promise((resolve) => (this.#onFinished = resolve)) : null
+    this.parseRest()
+    return this.takesPublishes ? this.closedInput!.whenRouted() : null
   }
 
   /** True while the closed connection has publishes left, in its input or in its queue. */
   get isFinishing(): boolean {
-    return (
-      !this.#open && this.takesPublishes && (Boolean(this.#ahead?.bytes) || this.#inbound!.queue?.isEmpty === false)
-    )
-  }
-
-  /** Lets the closed connection's publishes go on without their rates, because the node is stopping. */
-  liftRates(): void {
-    const limiter = this.#rateLimiter
-    this.#rateLimiter = null
-    const entries = this.#inbound?.queue?.entries
-    if (entries?.waitsFor === 'tenant-rate') entries.retry()
-    limiter?.endPauses()
-    if (this.#client.quota.release(this)) this.release('tenant-rate')
-  }
-
-  /**
-   * Called on a closed connection whose client has connected again. That client has lost this connection and retransmits
-   * what it needs, so the input that is not in the queue yet is dropped. It is kept if the client has said DISCONNECT, or
-   * has had a PINGRESP for a ping in it.
-   */
-  replaced(): void {
-    this.#isReplaced = true
-    const ahead = this.#ahead
-    if (!this.#readsRest && ahead !== null && !ahead.hasEnded && !ahead.isAnswered) this.dropInput()
+    return this.#state === 'routing' && this.closedInput!.hasPublishes
   }
 
   /** Ignores all input that has not been handled yet. */
   dropInput(): void {
-    this.#isInputOver = true
     this.#ahead?.discard()
     this.#ahead = null
     this.#large = null
     this.#pauses = Number.POSITIVE_INFINITY
-    if (!this.#open) this.#finishIfDone()
+    this.#finishIfDone()
   }
 
-  #parseRest(): void {
+  parseRest(): void {
     if (this.#pauses === 0 && !this.#parsing) this.#parse()
     else this.#finishIfDone()
   }
 
   #finishIfDone(): void {
-    if (this.#ahead !== null || this.#inbound?.queue?.isEmpty === false) return
-    this.takesPublishes = false
+    if (this.#state !== 'routing' || this.#ahead !== null || this.#inbound!.queue?.isEmpty === false) return
+    this.#state = 'finished'
     this.#client.quota.release(this)
     this.backpressure = null
-    this.#onFinished?.()
-    this.#onFinished = null
+    this.closedInput!.routed()
   }
 
   /** Ends the session now, or when the requests before that have been handled. */
-  #endInOrder(ending: () => void): void {
+  #endInOrder(ending: Ending): void {
     this.#ending = ending
     this.queueAdvanced()
+  }
+
+  /** Ends the session because the socket has closed, unless a packet has done that. */
+  #endAtClose(): void {
+    this.#socket = 'closed'
+    this.#endInOrder(this.#ending ?? { cause: 'departure', end: () => this.#client.onTransportClosed() })
   }
 
   queueAdvanced(): void {
     if (!this.#open) return this.#finishIfDone()
     if (this.#ending === null) return
     const queue = this.#inbound!.queue
-    if (this.#hasViolation && !this.#transportClosed && queue?.entries.isEmpty === false) return
+    if (this.#ending.cause === 'violation' && this.#socket === 'open' && queue?.entries.isEmpty === false) return
     if (queue === null || !(queue.needsSession || (this.keepsOrder && queue.barrier.isPending()))) this.endNow()
   }
 
-  /** Applies the DISCONNECT or the close that waits, because the broker is about to end the session anyway. */
+  /** Applies the DISCONNECT or the close that waits, without the requests before it. */
   endNow(): void {
     const ending = this.#ending
     this.#ending = null
-    ending?.()
+    ending?.end()
+  }
+
+  /** A rate delays no will, so the end of the input is applied immediately if it is behind publishes that wait for one. */
+  #endForWill(): void {
+    if (!this.#open || !this.waitsForRate || this.#client.willDelaySeconds === null) return
+    const ahead = this.#ahead
+    if (this.#ending?.cause === 'withdrawal' || ahead?.isDisconnected) return
+    if (this.#ending !== null) this.endNow()
+    else if (ahead?.disconnect) this.#client.onPacket(ahead.disconnect)
+    else if (this.#socket === 'closing') this.#client.onTransportClosed()
   }
 
   hold(reason: BackpressureReason, queue?: string, scope: HoldScope = 'reads'): void {
@@ -490,6 +482,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     )
     if (!this.#open) this.backpressure.close()
     this.backpressure.hold(reason, queue, scope)
+    this.closedInput?.held()
   }
 
   release(reason: BackpressureReason, scope: HoldScope = 'reads'): void {
@@ -508,7 +501,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
 
   stopInput(): void {
     if (this.#pauses++ > 0 || this.#client.session.state === 'closed') return
-    if (!this.#watchesForClose && !(this.#wantsMoreAhead && this.#readsAhead)) this.#transport.pause()
+    if (this.#state !== 'watching' && !(this.#ahead?.wantsMore !== false && this.#readsAhead)) this.#transport.pause()
     this.output.endIdle()
   }
 
@@ -517,14 +510,15 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
    * the CONNACK, or when the client sends more than its CONNECT, because those packets must be handled in any case.
    */
   watchForClose(): void {
-    if (this.#reader.pending()) return
-    this.#watchesForClose = true
+    if (this.#state !== 'connecting' || this.#reader.pending()) return
+    this.#state = 'watching'
     this.#transport.resume()
   }
 
   #stopWatching(): void {
-    if (this.#watchesForClose && this.paused) this.#transport.pause()
-    this.#watchesForClose = false
+    if (this.#state !== 'watching') return
+    this.#state = 'connecting'
+    if (this.paused) this.#transport.pause()
   }
 
   /** Whether a request of the client waits for storage, or its input waits for the broker. */
@@ -542,7 +536,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     if (--this.#pauses > 0) return
     if (this.#client.session.state !== 'closed') {
       this.noteActivity()
-      if (!this.#transportClosed) this.#transport.resume()
+      if (this.#socket === 'open') this.#transport.resume()
     } else if (this.#open) return
     try {
       if (!this.#parsing) this.#parse()
@@ -616,8 +610,12 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   }
 
   #onData(chunk: Buffer): void {
+    // Bytes that are read ahead count against the client's rate once they are handled.
+    const isCharged = this.#rateLimiter !== null && this.#ahead === null
+    if (this.#rateLimiter !== null && this.#ahead !== null) this.#ahead.uncharged += chunk.length
     try {
       this.#receive(chunk)
+      if (isCharged) this.#rateLimiter?.read(chunk.length)
     } catch (error) {
       this.contain(error)
     }
@@ -633,9 +631,9 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     // This node's right to serve persistent sessions (its lease) is time-limited, and may have expired while the
     // process was stalled. If so, close those sessions' connections before handling any input.
     if (nowMs >= lease.untilMs) lease.check(nowMs)
-    if (!this.#hasInput && !this.#mayBeConnect(chunk)) return
+    if (this.#readBytes === chunk.length && !this.#mayBeConnect(chunk)) return
     this.#reader.push(chunk)
-    if (this.#watchesForClose) this.#stopWatching()
+    this.#stopWatching()
     if (this.#pauses > 0) {
       if (this.#readsAhead) return this.#readAhead()
       if (this.#open) this.#transport.pause()
@@ -677,13 +675,15 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   }
 
   #onClose(error: NodeJS.ErrnoException | null): void {
-    this.#transportClosed = this.output.isLost = true
+    this.#socket = 'closed'
+    this.output.isLost = true
     const code = String(error?.code)
     if (TRANSPORT_VIOLATION.test(code))
       return this.#client.onTransportClosed(`The client sent invalid WebSocket or TLS data: ${code}`)
     if (!this.#open) this.#client.onTransportClosed()
-    else if (this.#ahead !== null && error === null) this.#closeIsDeferred = true
-    else this.#endInOrder(this.#ending ?? (() => this.#client.onTransportClosed()))
+    else if (this.#ahead !== null && error === null) this.#socket = 'closing'
+    else this.#endAtClose()
+    this.#endForWill()
   }
 
   /**
@@ -691,7 +691,6 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
    * HTTP, is rejected without waiting for a complete packet.
    */
   #mayBeConnect(chunk: Buffer): boolean {
-    this.#hasInput = true
     if (chunk.length === 0 || chunk[0] === PACKET.CONNECT << 4) return true
     const protocol = foreignProtocolOf(chunk)
     if (protocol !== null) this.#client.onForeignProtocol(protocol)
@@ -714,7 +713,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
       if (reader === null) break
       this.#large?.arrived()
       if (reader.first >> 4 === PACKET.PUBLISH && this.takesPublishes) {
-        if ((this.#overRate || this.#client.quota.slowed) && this.#mustWait(reader)) break
+        if ((this.#rateLimiter?.isSpent || this.#client.quota.slowed) && this.#mustWait(reader)) break
         this.#inbound!.onPublish(reader)
       } else {
         this.#onOther(reader)
@@ -734,9 +733,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
       (this.#large ??= new LargePackets(this.memory, this)).admit(this.#reader)
     this.#chargeInput()
     this.#services.flushQueue.flushIfFull()
-    if (!this.#closeIsDeferred || this.paused || !this.#open) return
-    this.#closeIsDeferred = false
-    this.#endInOrder(() => this.#client.onTransportClosed())
+    if (this.#socket === 'closing' && !this.paused && this.#open) this.#endAtClose()
   }
 
   /** Returns the reader whose current frame is to be handled next, or null if there is none. */
@@ -751,7 +748,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   #nextFrameAhead(ahead: ReadAhead): FrameReader | null {
     const reader = ahead.next()
     if (ahead.uncharged > 0) this.#rateLimiter?.read(ahead.takeCharge())
-    if (reader !== null || this.#readsRest) return reader
+    if (reader !== null || this.closedInput?.isReading) return reader
     if (!this.#open) {
       this.dropInput()
       return null
@@ -768,18 +765,15 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
    */
   #chargeRate(publishes: number): number {
     if (this.#rateLimiter === null) return thresholds.packetsPerCheck
-    const left = this.#rateLimiter.published(publishes)
-    if (left >= 1) return Math.min(thresholds.packetsPerCheck, left)
-    this.#overRate = true
-    return 1
+    return Math.max(1, Math.min(thresholds.packetsPerCheck, this.#rateLimiter.published(publishes)))
   }
 
   /** Returns true if the client's next PUBLISH must wait, because the client or its tenant is over a rate limit. */
   #mustWait(reader: FrameReader): boolean {
-    this.#overRate &&= this.#rateLimiter !== null && this.#rateLimiter.published(0) < 1
-    if (this.#overRate) {
-      if (this.#rateLimiter!.exceeded()) return true
-    } else if (this.#client.quota.slowed && (this.#open || !this.#services.router.queueStage.isStopping)) {
+    const limiter = this.#rateLimiter
+    if (limiter?.isSpent && limiter.published(0) < 1) {
+      if (limiter.exceeded()) return true
+    } else if (this.#client.quota.slowed) {
       this.hold('tenant-rate')
       this.#client.quota.hold(this)
     } else return false
@@ -800,7 +794,6 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
         ? null
         : new ClientRateLimiter(this.#client, this, this.#services, settings)
     if (!this.#open) return
-    this.#meterInput(readBytesPerSecondMax > 0)
     if (writtenBytesPerSecondMax === 0 && this.#throttledWriter === null) return
     this.#throttledWriter?.release()
     this.#throttledWriter =
@@ -808,18 +801,6 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
         ? null
         : new ThrottledWriter(transport, writtenBytesPerSecondMax, this.#services.clock, () => this.#drained())
     this.output.sink = this.#throttledWriter ?? transport
-  }
-
-  #meterInput(metered: boolean): void {
-    if (metered === this.#metered) return
-    this.#metered = metered
-    const takeMetered = (chunk: Buffer) => {
-      const ahead = this.#ahead
-      if (ahead !== null) ahead.uncharged += chunk.length
-      this.#onData(chunk)
-      if (ahead === null) this.#rateLimiter?.read(chunk.length)
-    }
-    this.#transport.onData = metered ? takeMetered : this.#onData.bind(this)
   }
 
   #onOther(reader: FrameReader): void {
@@ -837,7 +818,7 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
         return
       }
     }
-    if (!this.#open && this.takesPublishes) return
+    if (this.#state === 'routing') return
     const { buffer, first, start, body, end } = reader
     const isLarge = exceeds('largePacketBytes', end - start)
     if (isLarge && (this.#large ??= new LargePackets(this.memory, this)).delaysDecoding(end - start))
@@ -846,7 +827,8 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
     if (packet.type === 'error') return this.endAtViolation(() => this.#client.onDecodeError(packet))
     if (packet.type === 'connect') this.#client.chargeConnect(decodedBytes(packet, end - start))
     if (packet.type === 'disconnect') {
-      this.#endInput(() => this.#client.onPacket(packet))
+      const cause = packet.reasonCode === REASON.SUCCESS ? 'withdrawal' : 'departure'
+      this.#endInput({ cause, end: () => this.#client.onPacket(packet) })
       return this.#services.scheduler.checkOverrun()
     }
     if (!this.#open || (packet.type !== 'subscribe' && packet.type !== 'unsubscribe')) this.#client.onPacket(packet)
@@ -855,18 +837,17 @@ export class Connection implements ReadControl, BackpressureControl, RequestLimi
   }
 
   /**
-   * Drops the rest of the input, and calls `ending` when the publishes before it have left the queue. A client that got
+   * Drops the rest of the input, and calls `end` when the publishes before it have left the queue. A client that got
    * none of their acknowledgements would repeat them all, with the same violation.
    */
-  endAtViolation(ending: () => void): void {
-    this.#hasViolation = true
-    this.#endInput(ending)
+  endAtViolation(end: () => void): void {
+    this.#endInput({ cause: 'violation', end })
   }
 
   /** Handles the packet or the error that ends the client's input. */
-  #endInput(ending: () => void): void {
+  #endInput(ending: Ending): void {
     this.dropInput()
-    if (!this.#open) return ending()
+    if (!this.#open) return ending.end()
     this.#endInOrder(ending)
     if (this.#ending !== null) this.#transport.pause()
   }

@@ -16,14 +16,14 @@ const REPORT_INTERVAL_MS = 60_000
  * the next call.
  */
 export class ClientRateLimiter {
+  /** True if no further publish was allowed at the last call of {@link published}. */
+  isSpent = false
   readonly #client: Client
   readonly #link: BackpressureControl
   readonly #services: Services<'clock' | 'events'>
   readonly #settings: RateSettings
   readonly #publishes: TokenBucket | null
   readonly #bytes: TokenBucket | null
-  /** Each ends one of the current pauses. */
-  readonly #pauses = new Set<() => void>()
   #reportedAtMs = Number.NEGATIVE_INFINITY
 
   constructor(
@@ -49,7 +49,9 @@ export class ClientRateLimiter {
   published(count: number): number {
     if (this.#publishes === null) return Number.POSITIVE_INFINITY
     this.#publishes.spend(count)
-    return Math.floor(this.#publishes.refill(this.#services.clock.monotonic()))
+    const left = Math.floor(this.#publishes.refill(this.#services.clock.monotonic()))
+    this.isSpent = left < 1
+    return left
   }
 
   /**
@@ -80,13 +82,7 @@ export class ClientRateLimiter {
   #pause(bucket: TokenBucket): void {
     this.#link.hold('client-rate')
     const { clock } = this.#services
-    const end = () => void (this.#pauses.delete(end) && this.#link.release('client-rate'))
-    this.#pauses.add(end)
-    clock.after(bucket.waitMs(clock.monotonic()), end)
-  }
-
-  endPauses(): void {
-    for (const end of this.#pauses) end()
+    clock.after(bucket.waitMs(clock.monotonic()), () => this.#link.release('client-rate'))
   }
 
   #report(resource: string, limit: number): void {

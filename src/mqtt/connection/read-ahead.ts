@@ -1,5 +1,6 @@
 import { Fifo } from '../../base/collections/fifo.ts'
 import {
+  type Disconnect,
   decodePacket,
   FRAME_MORE,
   FRAME_READY,
@@ -24,8 +25,10 @@ export class ReadAhead {
   isAnswered = false
   /** True once a DISCONNECT or an invalid frame was read. Nothing is taken after that. */
   hasEnded = false
-  /** True if that was a DISCONNECT that discards the will. */
-  isDisconnected = false
+  /** That DISCONNECT, if it was well-formed. */
+  disconnect: Disconnect | null = null
+  /** True until the bound is reached. A rate that begins a new pause for each packet must not stop the reads before that. */
+  wantsMore = false
   /** The bytes that were read and do not count against the client's rate yet. They do once they are handled. */
   uncharged = 0
   /** Further packets are skipped once this many bytes are kept. */
@@ -38,6 +41,8 @@ export class ReadAhead {
   #page = NO_PAGE
   #pageUsed = 0
   #pagedBytes = 0
+  /** The numbers of publishes that were skipped or discarded, by QoS. */
+  #skipped = [0, 0, 0]
 
   constructor(version: ProtocolVersion, totals: readonly { readAheadBytes: number }[]) {
     this.#version = version
@@ -46,6 +51,11 @@ export class ReadAhead {
 
   get bytes(): number {
     return this.#pagedBytes + this.#reader.bufferedBytes
+  }
+
+  /** True if the input ended with a DISCONNECT that discards the will. */
+  get isDisconnected(): boolean {
+    return this.disconnect?.reasonCode === REASON.SUCCESS
   }
 
   /** Takes the complete frames from the socket's reader. That keeps an invalid one, to report it in its turn. */
@@ -82,7 +92,14 @@ export class ReadAhead {
   /** Drops what is kept, and keeps nothing further. */
   discard(): void {
     this.bytesMax = 0
-    while (this.next() !== null);
+    while (this.next() !== null) this.#skip(this.#reader.first)
+  }
+
+  /** Returns how many publishes were skipped or discarded since the last call, by QoS. */
+  takeSkipped(): number[] {
+    const skipped = this.#skipped
+    this.#skipped = [0, 0, 0]
+    return skipped
   }
 
   #takeFrame({ buffer, first, start, body, end }: FrameReader): void {
@@ -90,9 +107,9 @@ export class ReadAhead {
     if (first >> 4 === PACKET.DISCONNECT) {
       const packet = decodePacket(buffer, first, body, end, this.#version, 'from-client')
       this.hasEnded = true
-      this.isDisconnected = packet.type === 'disconnect' && packet.reasonCode === REASON.SUCCESS
+      if (packet.type === 'disconnect') this.disconnect = packet
     }
-    if (this.bytes >= this.bytesMax) return this.#skipRest()
+    if (this.bytes >= this.bytesMax) return this.#skip(first)
     const size = end - start
     if (this.#pageUsed + size > this.#page.length) {
       this.#endPage()
@@ -103,8 +120,9 @@ export class ReadAhead {
   }
 
   /** No packet may follow one that was skipped. */
-  #skipRest(): void {
+  #skip(first: number): void {
     this.bytesMax = 0
+    if (first >> 4 === PACKET.PUBLISH) this.#skipped[Math.min((first >> 1) & 3, 2)]!++
   }
 
   #endPage(): void {

@@ -16,18 +16,11 @@ export class BlockedPublishes {
   full: QueueFull | null = null
   readonly #client: Publisher
   readonly #acks: PublishAcks
-  #waitsForSpace = false
 
   constructor(client: Publisher, link: QueueLink, acks: PublishAcks, advanced: () => void) {
     this.#client = client
     this.#acks = acks
-    this.entries = new LinkedQueue(link, 'waiting', {
-      waitChanged: (_from, to) => {
-        this.#waitsForSpace = to?.queue !== undefined
-        this.readsPaused()
-      },
-      advanced,
-    })
+    this.entries = new LinkedQueue(link, 'waiting', { waitChanged: () => this.readsPaused(), advanced })
   }
 
   get isEmpty(): boolean {
@@ -48,7 +41,7 @@ export class BlockedPublishes {
   /** Returns the wait for a full receiver. */
   await(full: QueueFull): Wait {
     this.full = full
-    return new Wait('queue-full', full.wait!, full.owner)
+    return new Wait('full-receiver', full.wait!, full.owner)
   }
 
   /** Called when the client may have reached its in-flight limits. */
@@ -59,6 +52,10 @@ export class BlockedPublishes {
   /** Refuses all of them. The error shows that no subscriber has them. */
   discard(): void {
     this.entries.discard(this.full ?? new MessageBarred('the connection is closed'))
+  }
+
+  get #waitsForSpace(): boolean {
+    return this.entries.waitsFor === 'full-receiver'
   }
 
   /** True if the client consumes the full queue, and its acknowledgements are unread behind further publishes. */

@@ -5,7 +5,7 @@ import { QueuedPublish } from '../routing/waiting/queued-publish.ts'
 import { Wait } from '../routing/waiting/wait.ts'
 import type { Services } from '../services.ts'
 import type { BlockedPublishes } from './blocked-publishes.ts'
-import type { ClientQueue, LinkedQueue, QueueLink } from './client-queue.ts'
+import { type ClientQueue, DroppedForRate, type LinkedQueue, type QueueLink } from './client-queue.ts'
 import type { HeldPublish } from './packet-loader.ts'
 import type { PublishAcks, Publisher } from './publish-acks.ts'
 import type { NumberedPublish } from './qos2-inbound.ts'
@@ -38,7 +38,7 @@ export class ClientPublish extends QueuedPublish {
   #barrierTopic: string | null
   /** Set once the publish is among the blocked ones. */
   #blocked: BlockedPublishes | null = null
-  /** What it waits for before anything else: the stored refusals on its topic, or a starting node's first routes. */
+  /** A wait that the publish's arrival has begun: for storing the refusals on its topic, or for a starting node's routes. */
   #preparation: Wait | null
   #isPassed = false
 
@@ -74,7 +74,8 @@ export class ClientPublish extends QueuedPublish {
   override discard(error: Error): void {
     this.#count(-1)
     const { topic, qos, publisher } = this.message
-    if (qos === 0) this.stage.events.drop('unavailable', this.tenant, publisher, topic, qos)
+    if (error instanceof DroppedForRate) this.stage.events.drop('rate', this.tenant, publisher, topic, qos)
+    else if (qos === 0) this.stage.events.drop('unavailable', this.tenant, publisher, topic, qos)
     this.finish(error, 0)
   }
 
@@ -91,7 +92,7 @@ export class ClientPublish extends QueuedPublish {
     if (burst !== null) return burst
     const isBehindBlocked = this.message.qos > 0 && this.#queue.blocked?.isEmpty === false
     const wait = isBehindBlocked ? null : this.#attemptRouting(queue)
-    if (!isBehindBlocked && wait?.queue === undefined) return wait
+    if (!isBehindBlocked && wait?.kind !== 'full-receiver') return wait
     this.#blocked = this.#home.blockedOf(this.#queue)
     this.firstWait = wait
     this.#blocked.push(this)
@@ -103,18 +104,18 @@ export class ClientPublish extends QueuedPublish {
     const { topic, qos } = this.message
     if (qos > 0) {
       const stored = acks.refusals?.store(topic) ?? null
-      return stored && Wait.for(null, stored)
+      return stored && Wait.for('stored-refusals', stored)
     }
     // A node that has just started may still be loading the subscriptions. If that times out, the message goes to those
     // that are known so far.
     if (!services.dist.isStarting?.(this.tenant)) return null
-    return new Wait('routing-table', (resume) => services.dist.awaitMatchLease(this.tenant, this.bytes, resume))
+    return new Wait('first-routes', (resume) => services.dist.awaitMatchLease(this.tenant, this.bytes, resume))
   }
 
   #takePreparation(): Wait | null {
     const wait = this.#preparation
     this.#preparation = null
-    return wait?.reason === 'routing-table' && !this.#home.services.dist.isStarting?.(this.tenant) ? null : wait
+    return wait?.kind === 'first-routes' && !this.#home.services.dist.isStarting?.(this.tenant) ? null : wait
   }
 
   #attemptRouting(queue: PublisherQueue): Wait | null {

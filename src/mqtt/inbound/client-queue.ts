@@ -1,4 +1,5 @@
 import { Fifo } from '../../base/collections/fifo.ts'
+import { BrokerError } from '../../base/errors.ts'
 import { exceeds, reaches, thresholds } from '../../model/thresholds.ts'
 import type { Subscribe, Unsubscribe } from '../codec/index.ts'
 import type { BackpressureReason, HoldScope } from '../connection/backpressure.ts'
@@ -6,8 +7,9 @@ import type { ReadControl } from '../connection/read-control.ts'
 import { SubscribeBarrier } from '../connection/subscribe-barrier.ts'
 import { QUEUED_BYTES, waitingChangeBytes } from '../memory/input-memory.ts'
 import type { Source } from '../routing/publish-completion.ts'
+import type { Hold } from '../routing/waiting/call-queues.ts'
 import { PublisherQueue, type QueueObserver } from '../routing/waiting/publisher-queue.ts'
-import { Wait } from '../routing/waiting/wait.ts'
+import { Wait, type WaitKind } from '../routing/waiting/wait.ts'
 import type { AckLink } from './publish-acks.ts'
 
 /** What a client's queue needs from its connection. */
@@ -33,6 +35,12 @@ interface WaitingChange {
   count(change: 1 | -1): void
 }
 
+export class DroppedForRate extends BrokerError {
+  constructor() {
+    super('CANCELLED', 'Cannot route a publish: its connection has ended, and its tenant is over a rate quota')
+  }
+}
+
 /** A queue of one connection. It reports its waits, and stops while the writes of its messages are too many. */
 export class LinkedQueue extends PublisherQueue implements Source {
   readonly #link: QueueLink
@@ -42,8 +50,8 @@ export class LinkedQueue extends PublisherQueue implements Source {
   constructor(link: QueueLink, scope: HoldScope, observer: QueueObserver) {
     super({
       waitChanged(from, to) {
-        if (to?.reason) link.hold(to.reason, to.queue, 'waiting')
-        if (from?.reason) link.release(from.reason, 'waiting')
+        if (to?.label) link.hold(to.label, to.queue, 'waiting')
+        if (from?.label) link.release(from.label, 'waiting')
         observer.waitChanged?.(from, to)
       },
       advanced: () => observer.advanced?.(),
@@ -97,6 +105,8 @@ export class ClientQueue implements QueueObserver, ReadControl {
   #isFull = false
   /** While above 0, publishes wait for the client's earlier connection or its will. */
   #pauses = 0
+  /** The holds of those connections, until they have been told that a publish waits. */
+  #earlier: Hold[] | null = null
   #whenUnpaused: (() => void)[] | null = null
   /** Ends the first entry's wait for the connection's own state. */
   #wake: (() => void) | null = null
@@ -180,8 +190,26 @@ export class ClientQueue implements QueueObserver, ReadControl {
 
   /** Returns what the publish with this ticket must wait for on its own connection, or null. */
   obstacle(topic: string, ticket: number): Wait | null {
-    if (this.#pauses > 0) return this.#ownState('earlier-connection')
-    return this.barrier.holds(topic, ticket) ? this.#ownState(null) : null
+    if (this.#pauses > 0) {
+      for (const hold of this.#earlier?.splice(0) ?? []) hold.awaited()
+      return this.#ownState('earlier-connection')
+    }
+    return this.barrier.holds(topic, ticket) ? this.#ownState('subscription-change') : null
+  }
+
+  /** Makes all publishes wait for the client's earlier connections. */
+  follow(flushed: Promise<void>, holds: Hold[]): void {
+    this.#earlier = holds
+    this.pause()
+    void flushed.then(() => {
+      this.#earlier = null
+      this.resume()
+    })
+  }
+
+  /** Drops all publishes if the first waits for a rate. */
+  dropIfRated(): void {
+    if (this.entries.waitsFor === 'storage-rate') this.entries.discard(new DroppedForRate())
   }
 
   /** Makes all publishes wait until {@link resume}. Calls nest. */
@@ -249,7 +277,7 @@ export class ClientQueue implements QueueObserver, ReadControl {
     this.#isBeginning = false
   }
 
-  #ownState(reason: Wait['reason']): Wait {
-    return new Wait(reason, (resume) => void (this.#wake = resume))
+  #ownState(kind: WaitKind): Wait {
+    return new Wait(kind, (resume) => void (this.#wake = resume))
   }
 }

@@ -183,7 +183,7 @@ export class Inbound implements PublishHandler, PublishHome {
 
   onPublish(reader: FrameReader): void {
     const client = this.client
-    const { router, auth, dist } = this.services
+    const { router, auth } = this.services
     const failure = parsePublish(
       view,
       reader.buffer,
@@ -201,16 +201,14 @@ export class Inbound implements PublishHandler, PublishHome {
     if (slot instanceof Violation) return this.#refuse(slot)
     // A topic that is not cached yet has to be matched against the subscriptions, which is slow if thousands of filters
     // match. So after such a topic, let other clients run if this event loop turn has used up its time budget.
-    // A queued publish is matched in its own turn, unless its alias or `holdsBack` needs that now.
-    if (slot.entry.derived === null && (!isQueued || view.topicAlias !== 0 || router.mayHoldBack(client.tenant)))
-      this.link.yieldIfExhausted()
+    // A queued publish is matched in its own turn, unless its alias needs that now.
+    if (slot.entry.derived === null && (!isQueued || view.topicAlias !== 0)) this.link.yieldIfExhausted()
     const violation = checkSettings(client, slot)
     if (violation !== null) return this.#refuse(violation)
     const { topic } = slot.entry
     const { retain } = view
-    if (router.holdsBack(client.tenant, topic, this.link)) return reader.unread()
     if (qos > 0) {
-      if (this.acks.isOverLimit(reader, isQueued)) return
+      if (this.acks.isOverLimit(reader)) return
       this.acks.read(topic)
     } else if (this.queue?.holdsBack(view.end - view.frameStart)) return reader.unread()
     if (this.#generation !== auth.generation) this.permissionsChanged(client.session.identity!.permissions)
@@ -219,12 +217,38 @@ export class Inbound implements PublishHandler, PublishHome {
       ? this.#authorizer === null || this.#authorizer.check(topic, qos, retain)
       : router.authorize('client', client.tenant, { topic, qos, retain }, this.#authorizer)
     if (allowed !== true) return this.#denyOrHold(slot, allowed)
-    // Whether a node is still loading the subscriptions is checked only if a topic's subscribers are not cached.
-    const isEarly = slot.entry.derived === null && qos === 0 && dist.isStarting?.(client.tenant)
-    if (isQueued || isEarly || (!isPlain && !router.topics.isMatched(slot)))
-      return this.#enqueue(this.#hold(slot), isPlain)
-    if (isPlain && qos === 0 && !retain) this.#publishQos0(slot)
+    if (isQueued) this.#enqueue(this.#hold(slot), isPlain)
+    else if (this.#mustQueue(slot, isPlain)) {
+      // An empty queue attempts the publish immediately, which may take long.
+      this.#enqueue(this.#hold(slot), isPlain)
+      this.link.yieldIfExhausted()
+    } else if (isPlain && qos === 0 && !retain) this.#publishQos0(slot)
     else this.#publish(slot, isPlain)
+  }
+
+  /**
+   * Whether the current publish may have to wait, although nothing is ahead of it. Each line names its kind of `Wait`. The
+   * queue decides whether that applies, so true is always safe. The publish stage itself returns the remaining kinds.
+   */
+  #mustQueue(slot: TopicSlot, isPlain: boolean): boolean {
+    const { tenant, persistent } = this.client
+    const { dist, inbox, router } = this.services
+    const { qos, packetId } = view
+    const { topic, derived } = slot.entry
+    if (qos === 0) {
+      if (derived === null && dist.isStarting?.(tenant)) return true // first-routes
+    } else {
+      if (this.acks.mayRefuse(packetId, topic)) return true // stored-refusals
+      if (qos === 2 && persistent) return true // qos2-number
+      if (this.acks.waitsForBurst(this.acks.nextPosition)) return true // burst
+      this.#hasLease ||= router.hasMatchLease(tenant)
+      if (!this.#hasLease) return true // match-lease
+    }
+    // A storing prefix needs the sender, which only a queued publish has.
+    if (!isPlain && !router.topics.isMatched(slot)) return true
+    if (router.waitsForWrites(tenant, topic)) return true // heavy-turn
+    if (qos === 0 || !inbox.fullQueues.watches(tenant)) return false
+    return !isPlain || !router.topics.fanout(slot.entry).transientOnly // full-receiver
   }
 
   /** Publishes a QoS 0 message without RETAIN on a plain topic, the most common case. */
@@ -251,7 +275,7 @@ export class Inbound implements PublishHandler, PublishHome {
     const { topic } = slot.entry
     this.#run?.deliver()
     this.#loader.count()
-    if (qos > 0 && !this.#mayPassNow(slot, isPlain)) return
+    if (qos === 2 && !this.acks.receiveOnce(packetId)) return this.acks.ready(qos, packetId, 0)
     const publication = this.#loader.load(slot)
     const bytes = publication.payloadBytes
     const isFirst = slot.move === undefined
@@ -286,23 +310,6 @@ export class Inbound implements PublishHandler, PublishHome {
     if (!isPlain && moved === null) link.yieldIfExhausted()
   }
 
-  /** Returns true if the current QoS 1 or 2 publish can be routed now. Otherwise queues it, or acknowledges a duplicate. */
-  #mayPassNow(slot: TopicSlot, isPlain: boolean): boolean {
-    const { tenant, persistent } = this.client
-    const { inbox, router } = this.services
-    const { qos, packetId } = view
-    this.#hasLease ||= router.hasMatchLease(tenant)
-    const mayMeetFullQueue =
-      inbox.fullQueues.watches(tenant) && (!isPlain || !router.topics.fanout(slot.entry).transientOnly)
-    const needsNumber = qos === 2 && persistent
-    if (!this.#hasLease || needsNumber || mayMeetFullQueue || this.acks.mayRefuse(packetId, slot.entry.topic)) {
-      this.#enqueue(this.#loader.copy(slot), isPlain)
-      if (mayMeetFullQueue) this.link.yieldIfExhausted()
-    } else if (qos === 2 && !this.acks.receiveOnce(packetId)) this.acks.ready(qos, packetId, 0)
-    else return true
-    return false
-  }
-
   /** Reserves the acknowledgement of an authorized publish, and queues it. */
   #enqueue(held: HeldPublish, isPlain: boolean, hasWaited = false): void {
     const { client, services } = this
@@ -334,7 +341,7 @@ export class Inbound implements PublishHandler, PublishHome {
     this.#hasForwarded = true
     publish.hasWaited = hasWaited
     // The publish waits for a broadcast under its new number of arrival, but a read that has begun is not repeated.
-    if (deferral?.reason === 'storage-quota') publish.firstWait = deferral
+    if (deferral?.kind === 'retained-read') publish.firstWait = deferral
     if (held.message.qos === 2 && this.client.persistent) {
       const numbered = new NumberedPublish((this.acks.qos2 ??= new Qos2Inbound(this.client, this.services)), held, done)
       publish.numbered = numbered

@@ -181,17 +181,9 @@ export class PublishAcks {
   /**
    * Enforces the in-flight limits, and returns true if the publish must not be handled now. As in MQTT 5.0 4.9, a
    * publish is in flight until its PUBACK, failed PUBREC or PUBREL.
-   * @param isQueued true if it will enter the client's queue. It then waits there for its burst, so that SUBSCRIBEs can pass.
    */
-  isOverLimit(reader: FrameReader, isQueued: boolean): boolean {
+  isOverLimit(reader: FrameReader): boolean {
     if (this.#queueFull !== null) return true
-    const burst = isQueued || !this.#isBurstNew ? null : this.awaitBurst(this.nextPosition)
-    if (burst !== null) {
-      reader.unread()
-      this.#link.hold('burst')
-      burst.until(() => this.#link.release('burst'))
-      return true
-    }
     const inFlight = this.#acks.waiting + this.#recorded.size
     const bytes = this.#pendingBytes + view.end - view.payloadStart
     const isOverShare =
@@ -211,10 +203,14 @@ export class PublishAcks {
     return true
   }
 
-  /** Returns the wait of the publish at this position for the first outcome of its burst, or null. */
+  /** Whether the publish at this position must wait for the first outcome of its burst. */
+  waitsForBurst(position: number): boolean {
+    if (!this.#isBurstNew || this.waiting?.isEmpty === false) return false
+    return reaches('burstPublishes', position - this.#burstPosition)
+  }
+
   awaitBurst(position: number): Wait | null {
-    if (!this.#isBurstNew || this.waiting?.isEmpty === false) return null
-    if (!reaches('burstPublishes', position - this.#burstPosition)) return null
+    if (!this.waitsForBurst(position)) return null
     return new Wait('burst', (resume) => {
       const cancel = this.#services.clock.after(BURST_WAIT_MS, () => this.#continueBurst())
       this.#endBurstWaits = (this.#endBurstWaits ?? []).concat(cancel, resume)

@@ -106,7 +106,7 @@ export class NumberedPublish {
   }
 
   awaitNumber(): Wait | null {
-    return this.#state === 'ended' ? null : new Wait(null, (resume) => void (this.#onEnded = resume))
+    return this.#state === 'ended' ? null : new Wait('qos2-number', (resume) => void (this.#onEnded = resume))
   }
 
   /** @param isPassed false if the message has not entered the publish stage */

@@ -5,13 +5,14 @@
  *
  * A closed connection normally keeps its session until its publishes have finished. If the session is wanted earlier,
  * the connection *holds* its client id in every process instead, and the will and the next connection's publishes wait
- * for that.
+ * for that. They wait for no rate: `ClosedInput` then drops the publishes that do.
  */
 
 import { within } from '../../base/time/clock.ts'
 import type { InboxId } from '../../model/ids.ts'
 import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
+import type { ClosedInput } from '../connection/closed-input.ts'
 import type { ReadControl } from '../connection/read-control.ts'
 import type { Inbound } from '../inbound/inbound.ts'
 import { ANNOUNCE_MS_MAX } from '../routing/waiting/client-id-holds.ts'
@@ -44,7 +45,7 @@ type Client = Pick<ClientInfo, 'tenant' | 'clientId' | 'session'>
  * `ended`: only those in its queue are. `expelled`: none is.
  */
 export function inputAfter(close: { initiator: Initiator; reasonCode: number }): 'routed' | 'ended' | 'expelled' {
-  if (close.initiator !== 'broker') return close.initiator === 'network' ? 'routed' : 'ended'
+  if (close.initiator !== 'broker') return 'routed'
   if (EXPELLED.includes(close.reasonCode)) return 'expelled'
   return BLAMELESS.includes(close.reasonCode) ? 'routed' : 'ended'
 }
@@ -56,28 +57,36 @@ export class ClosedPublisher {
   readonly #services: ClosedServices
   readonly #client: Client
   readonly #inbound: Inbound
+  readonly #input: ClosedInput
   readonly #routed: Promise<void> | null
   #onHurry: (() => void) | null = null
   /** True if the client's input ended with a DISCONNECT. */
   #hasDisconnected = false
 
   /** @param routed resolves when they have left the client's queue, and is null if they have */
-  constructor(services: ClosedServices, client: Client, inbound: Inbound, routed: Promise<void> | null) {
+  constructor(
+    services: ClosedServices,
+    client: Client,
+    inbound: Inbound,
+    input: ClosedInput,
+    routed: Promise<void> | null,
+  ) {
     this.#services = services
     this.#client = client
     this.#inbound = inbound
+    this.#input = input
     this.#routed = routed
   }
 
   /**
    * Resolves when the session may be released. Null if it may now.
-   * @param restRead resolves when the socket has been read to its end, with true if a DISCONNECT there withdraws the will
+   * @param willDueInMs null if the connection leaves no will
    */
-  beforeRelease(initiator: Initiator, hasWill: boolean, restRead: Promise<boolean> | null): Promise<unknown> | null {
+  beforeRelease(initiator: Initiator, willDueInMs: number | null): Promise<unknown> | null {
     this.#hasDisconnected = initiator === 'client'
-    void restRead?.then((isFound) => (this.#hasDisconnected ||= isFound))
-    if (this.#routed !== null) return this.#routeOrHandOver(this.#routed, hasWill, restRead)
-    return this.#inbound.receivedMessages === 0 ? null : this.#settle(hasWill)
+    void this.#input.restRead?.then((isFound) => (this.#hasDisconnected ||= isFound))
+    if (this.#routed !== null) return this.#routeOrHandOver(this.#routed, willDueInMs)
+    return this.#inbound.receivedMessages === 0 ? null : this.#settle(willDueInMs !== null)
   }
 
   /** Called when someone waits for the session, such as the client's next connection. */
@@ -85,10 +94,18 @@ export class ClosedPublisher {
     this.#onHurry?.()
   }
 
-  async #routeOrHandOver(routed: Promise<void>, hasWill: boolean, restRead: Promise<boolean> | null): Promise<void> {
-    const { router } = this.#services
+  async #routeOrHandOver(routed: Promise<void>, willDueInMs: number | null): Promise<void> {
+    const { clock, router } = this.#services
     const { tenant, clientId } = this.#client
+    const { restRead } = this.#input
+    const hasWill = willDueInMs !== null
+    const awaited = () => this.#input.awaited()
+    const willDue = async () => (await restRead) !== true && awaited()
+    // A delayed will that is due after the release waits behind the hold, which reports that.
+    const cancelTimer = willDueInMs ? clock.after(willDueInMs, willDue) : null
+    if (willDueInMs === 0) void willDue()
     await Promise.race([routed, new Promise<void>((resolve) => (this.#onHurry = resolve))])
+    cancelTimer?.()
     // The will needs that wait anyway, and it is often all that is left.
     const keepsWill = hasWill && (await restRead) !== true
     // The handover drops QoS 2 publishes, which a client that has left on purpose may never retransmit. Most wait only
@@ -97,8 +114,8 @@ export class ClosedPublisher {
     if (!this.#inbound.link.takesPublishes) return await this.#settle(hasWill)
     this.#inbound.handOver()
     this.finished = routed.then(() => this.#settle(true))
-    void this.finished.then(router.calls.hold(tenant, clientId))
-    await (router.clientIdHolds.announce(tenant, clientId, this.finished) ??
+    void this.finished.then(router.calls.hold(tenant, clientId, awaited))
+    await (router.clientIdHolds.announce(tenant, clientId, this.finished, awaited) ??
       (keepsWill ? this.#cutShort(routed) : null))
   }
 
@@ -155,6 +172,5 @@ export function followEarlier(
   // This call awaits `earlier` first, so its pause begins before the one below ends.
   if (willPending) void inbox.keepBehindWills(key, { reads, earlier, isConnected: () => connection.takesPublishes })
   if (earlier === null) return
-  queue.pause()
-  void earlier.then(() => queue.resume())
+  queue.follow(earlier, router.calls.holdsOf(tenant, clientId))
 }

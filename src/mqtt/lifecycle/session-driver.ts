@@ -463,7 +463,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
 
   checkOutput(): void {
     this.#connection.checkOutput()
-    this.#connection.answerPings()
+    this.#connection.checkInput()
     this.#inbound?.checkLimits()
     this.#chargeOwn()
   }
@@ -538,8 +538,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     const input = { type: 'end', reasonCode, reason } as const
     this.step(serverReference === undefined ? input : { serverReference, ...input })
     this.#discardIfExpelled(reasonCode)
-    if (reasonCode === REASON.SESSION_TAKEN_OVER) this.#connection.replaced()
-    if (this.#services.stopping()) this.#connection.liftRates()
+    if (reasonCode === REASON.SESSION_TAKEN_OVER) this.#connection.closedInput?.replaced()
+    if (this.#services.stopping()) this.#connection.closedInput?.awaited()
     this.#closed?.hurry()
     return this.#released ?? Promise.resolve()
   }
@@ -752,7 +752,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     connection.flushAll()
     if (lingers) connection.linger()
     else connection.end()
-    const unreadDisconnect = connection.readRest(input === 'routed', this.#willDelaySeconds !== null)
+    connection.readRest(input === 'routed', this.#willDelaySeconds !== null)
     try {
       if (this.#arrival?.isWaiting !== true) this.#reportClose(effect)
     } catch (error) {
@@ -770,8 +770,9 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     void routed?.then(this.#services.localClients.closed.add(this))
     this.#abortOnClose?.abort()
     this.#sender?.closed()
-    if (inbound !== null) this.#closed = new ClosedPublisher(this.#services, this, inbound, routed)
-    this.#released = this.#releaseSession(effect, unreadDisconnect, lingers)
+    if (inbound !== null)
+      this.#closed = new ClosedPublisher(this.#services, this, inbound, connection.closedInput!, routed)
+    this.#released = this.#releaseSession(effect, lingers)
   }
 
   /**
@@ -809,7 +810,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     this.#services.traffic.meter.addConnections(this.#tenant, -1)
   }
 
-  async #releaseSession(effect: Close, unreadDisconnect: Promise<boolean> | null, lingers: boolean): Promise<void> {
+  async #releaseSession(effect: Close, lingers: boolean): Promise<void> {
     const { clients, clock, localClients } = this.#services
     const closedAtMs = clock.monotonic()
     if (this.#attaching !== null) {
@@ -821,19 +822,21 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       if (!('reasonCode' in outcome)) this.#owner = outcome.owner
     }
     this.#services.userConnections.release(this)
-    const released = this.#closed?.beforeRelease(
-      effect.initiator,
-      this.#willDelaySeconds !== null && !effect.detach.discardWill,
-      unreadDisconnect,
-    )
+    const released = this.#closed?.beforeRelease(effect.initiator, this.#willDueInMs(effect))
     if (released) await released
-    if (this.#owner !== null) await this.#detach(this.#owner, effect, unreadDisconnect, closedAtMs)
+    if (this.#owner !== null) await this.#detach(this.#owner, effect, closedAtMs)
     if (lingers) this.#connection.end()
     if (this.#session.agreement !== null) localClients.release(this.#tenant, this.#clientId, this)
     clients.release(this)
     this.#releasedAtMs = clock.monotonic()
     if (this.#closed?.finished) void this.#closed.finished.then(() => this.#end())
     else this.#end()
+  }
+
+  /** Returns the time from the close until the will is due, or null if there is no will to publish. */
+  #willDueInMs({ detach, reasonCode }: Close): number | null {
+    if (this.#willDelaySeconds === null || detach.discardWill || this.#isExpectedBack(reasonCode)) return null
+    return Math.min(this.#willDelaySeconds, detach.expirySeconds ?? Number.POSITIVE_INFINITY) * 1_000
   }
 
   #end(): void {
@@ -845,16 +848,11 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
    * Marks the stored session of a closed connection as offline, and decides whether its will is discarded. Never
    * rejects.
    */
-  async #detach(
-    owner: SessionHandle,
-    effect: Close,
-    unreadDisconnect: Promise<boolean> | null,
-    closedAtMs: number,
-  ): Promise<void> {
+  async #detach(owner: SessionHandle, effect: Close, closedAtMs: number): Promise<void> {
     const { clock, inbox, log } = this.#services
     const { expirySeconds, discardWill } = effect.detach
     await this.#subscriptionHandler?.subscriptions.settled()
-    const discardedByClient = discardWill || (await unreadDisconnect) === true
+    const discardedByClient = discardWill || (await this.#connection.closedInput?.restRead) === true
     // A client without a CONNACK was never connected, so it has no will [MQTT-3.1.2-7].
     const hasNoWill = discardedByClient || this.#sender === null
     try {

@@ -45,7 +45,6 @@ import {
   PublishCompletion,
   type PublishContext,
   type Published,
-  type Source,
 } from './publish-completion.ts'
 import { Retainer } from './retain/retainer.ts'
 import type { ReservedPrefix, Sent, StoringPrefix } from './rows.ts'
@@ -128,9 +127,7 @@ export class Router {
     })
     this.broadcasts = new SessionBroadcasts(parts)
     const { clock, hlc, events, table } = parts
-    this.clientIdHolds = new ClientIdHolds(clock, parts.cluster, (tenant, clientId) =>
-      this.calls.hold(tenant, clientId),
-    )
+    this.clientIdHolds = new ClientIdHolds(clock, parts.cluster, this.calls.hold.bind(this.calls))
     this.queueStage = { router: this, clock, hlc, events, quotas: table.quotas, arrivals: 0, isStopping: false }
     this.#dispatcher = new Dispatcher(parts, this, this.heavy)
     this.#rulings = new RulingRouter(this.#rules, this.#dispatcher, this)
@@ -253,9 +250,12 @@ export class Router {
     const { scheduler } = this.#parts
     scheduler.begin()
     const isExhausted = scheduler.exhausted()
-    if ((isExhausted || this.heavy.isFull(tenant) || this.heavy.hasWaiting(tenant)) && this.#isHeavy(tenant, topic))
-      return new Wait('heavy-publish', (resume) => this.heavy.wait(tenant, resume))
-    return isExhausted && takesTime ? new Wait(null, (resume) => scheduler.add('live', { tenant, resume })) : null
+    const isBusy = isExhausted || this.heavy.hasWaiting(tenant)
+    if (this.waitsForWrites(tenant, topic) || (isBusy && this.#isHeavy(tenant, topic)))
+      return new Wait('heavy-turn', (resume) => this.heavy.wait(tenant, resume))
+    return isExhausted && takesTime
+      ? new Wait('time-slice', (resume) => scheduler.add('live', { tenant, resume }))
+      : null
   }
 
   /** Calls `run` in the message's turn, and after the tenant's messages that wait for theirs. */
@@ -264,17 +264,10 @@ export class Router {
     else run()
   }
 
-  /** Whether {@link holdsBack} has to match a topic to decide. */
-  mayHoldBack(tenant: TenantId): boolean {
-    return this.heavy.isFull(tenant)
-  }
-
-  /** Holds a publisher, and returns true, if its next message is heavy and must wait for earlier writes. */
-  holdsBack(tenant: TenantId, topic: string, source: Source): boolean {
-    if (!this.mayHoldBack(tenant) || !this.#isHeavy(tenant, topic)) return false
+  /** Whether a message is heavy, and must wait for its tenant's earlier writes. */
+  waitsForWrites(tenant: TenantId, topic: string): boolean {
+    if (!this.heavy.isFull(tenant) || !this.#isHeavy(tenant, topic)) return false
     crossed('surplusWritesMax')
-    source.hold('heavy-publish')
-    this.heavy.wait(tenant, () => source.release('heavy-publish'))
     return true
   }
 
@@ -348,6 +341,12 @@ export class Router {
     const own = publisher === '' || name === 'will' ? publisher : `${publisher}\0calls`
     if (name === 'api' && this.#batchQueue !== null) return (this.#batchQueue ||= own || `\0\0${arrival}`)
     return own || `\0${topic}`
+  }
+
+  /** Begins an orderly stop. From now on, a call is refused instead of waiting for a rate. */
+  beginStop(): void {
+    this.queueStage.isStopping = true
+    this.calls.retryRated()
   }
 
   /** Resolves when no call waits and no broadcast runs. An orderly stop waits for that. */

@@ -118,6 +118,7 @@ const DROPS_ALLOWED_BY: Record<DropReason, string> = {
   'slow-node': 'QoS 0 or a clean session',
   'link-lost': 'QoS 0 or a clean session',
   quota: 'a quota',
+  rate: 'a rate limit or quota. The publish was not acknowledged',
   overload: 'QoS 0, or a plugin with `acknowledges: false`',
   undeliverable: 'a closed feature gate',
   loop: "a connector's rules",

@@ -961,6 +961,45 @@ export const HARD_PROGRAMS: HardProgram[] = [
       b publish topic=t/a`,
   },
   {
+    kind: 'rate quota exceeded',
+    cause: 'a stop routes the unacknowledged publishes without their rate',
+    program: `
+      cluster nodes=3
+      tenant inboundMessagesPerSecondMax=10
+      s connect at=1
+      s subscribe topic=t/a qos=1
+      c connect at=0
+      c publish topic=t/a qos=1 count=100 wait=no
+      c sleep ms=500
+      op restart at=0`,
+  },
+  {
+    kind: 'late response to a publish',
+    cause: "a connection waits for its predecessor's publishes that wait for a rate",
+    program: `
+      cluster nodes=3
+      tenant inboundMessagesPerSecondMax=10
+      s subscribe topic=t/b qos=1
+      c connect at=0
+      c publish topic=t/a count=100 wait=no
+      c leave wait=no
+      c sleep ms=300
+      c connect at=1
+      c publish topic=t/b qos=1`,
+  },
+  {
+    kind: 'late will',
+    cause: "a will waits for its connection's publishes that wait for a rate",
+    program: `
+      tenant inboundMessagesPerSecondMax=10
+      s subscribe topic=t/b qos=1
+      c connect will=t/b qos=1
+      c publish topic=t/a count=100 wait=no
+      c sleep ms=300
+      c leave how=close wait=no
+      s sleep ms=12000`,
+  },
+  {
     kind: 'missing will',
     cause: 'its delay begins only after the publishes that wait for a rate',
     program: `

@@ -1,4 +1,4 @@
-/** The publishes of a closed connection, while a rate keeps them waiting. */
+/** The publishes of a closed connection, while a rate keeps them waiting. It delays no will, no next connection and no stop. */
 
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
@@ -37,7 +37,12 @@ async function tenantWith(extra: Partial<TenantSettings> = {}) {
   const client = (id: string, fields: Partial<Parameters<typeof connected>[2]> = {}, at = 0) =>
     connected(it, it.machines[at]!, { id, username, ...fields })
   const watcher = await client('watcher', { filters: ['#'] })
-  return { tenant, username, set, client, watcher }
+  const drops = { count: 0 }
+  it.onEvent = (_, event) => {
+    if (event.type === 'message.dropped' && event.tenant === tenant && event.detail.reason === 'rate')
+      drops.count += event.detail.count
+  }
+  return { tenant, username, set, client, watcher, drops }
 }
 
 function publishAll(client: ScriptedClient, payloads: readonly string[], topic = 'data', retain = false): void {
@@ -58,22 +63,64 @@ function adminClient(): MqttServiceClient {
 }
 
 describe.each([0, 1])('when the client returns on node %i', (at) => {
+  test.each([
+    ['a takeover', () => {}],
+    ['a reset', (client: ScriptedClient) => client.leave('cut')],
+    ['a DISCONNECT', (client: ScriptedClient) => client.leave('disconnect')],
+  ])('after %s, an alarm does not wait for 3,000 readings, and their rest is counted', async (_, end) => {
+    const { client, watcher, drops } = await tenantWith()
+    const first = await client('c')
+    publishAll(first, numbers(3_000))
+    first.send({ cmd: 'pingreq' })
+    await it.world.run(2_000)
+    end(first)
+    await it.world.run(100)
+    const startMs = it.world.elapsedMs
+    await it.world.resolve((await client('c', {}, at)).publish('data', 'alarm'))
+    expect(it.world.elapsedMs - startMs).toBeLessThan(200)
+    await it.world.run(2_000)
+    expect(watcher.got).toEqual([...numbers(3_000 - drops.count), 'alarm'])
+  })
+
+  test('its publish does not wait for those that wait in the queue for a rate of writes', async () => {
+    const { client, watcher, drops } = await tenantWith({ publishesPerSecondMax: 0, retainSetsPerSecondMax: 20 })
+    const first = await client('c', PERSISTENT_SESSION)
+    void first.subscribe('other')
+    publishAll(first, numbers(500), 'data', true)
+    first.leave('disconnect')
+    await it.world.run(1_000)
+    const { tookMs } = await it.world.resolve((await client('c', PERSISTENT_SESSION, at)).publish('data', 'alarm'))
+    expect(tookMs).toBeLessThan(300)
+    await it.world.run(2_000)
+    expect(watcher.got).toEqual([...numbers(500 - drops.count), 'alarm'])
+  })
+
+  test('a delayed will that its Clean Start makes due does not wait for the backlog', async () => {
+    const { client, watcher, drops } = await tenantWith()
+    const will = { ...willOf('offline'), properties: { willDelayInterval: 600 } }
+    const first = await client('c', { ...PERSISTENT_SESSION, will })
+    publishAll(first, numbers(3_000))
+    await leaveWithWill(first)
+    await client('c', {}, at)
+    await it.world.run(300)
+    expect(watcher.got).toEqual([...numbers(3_000 - drops.count), 'offline'])
+  })
+
   test('its retained will replaces what it had retained last', async () => {
-    const { client, watcher } = await tenantWith()
+    const { client, watcher, drops } = await tenantWith()
     const first = await client('c', { will: willOf('offline') })
-    publishAll(first, numbers(120))
-    publishAll(first, ['online'], 'state', true)
+    publishAll(first, numbers(120), 'state', true)
     await leaveWithWill(first)
     await client('c', {}, at)
     await it.world.run(8_000)
-    expect(watcher.got).toEqual([...numbers(120), 'online', 'offline'])
+    expect(watcher.got).toEqual([...numbers(120 - drops.count), 'offline'])
     const late = await client('late', { filters: ['state'] })
     await it.world.run(500)
     expect(late.got).toEqual(['offline'])
   })
 
   test('each will follows the publishes of its own connection, without a further wait', async () => {
-    const { client, watcher } = await tenantWith()
+    const { client, watcher, drops } = await tenantWith()
     const first = await client('c', { will: willOf('will 1') })
     publishAll(first, numbers(60))
     await leaveWithWill(first)
@@ -82,8 +129,8 @@ describe.each([0, 1])('when the client returns on node %i', (at) => {
     await leaveWithWill(second)
     const third = await client('c')
     void third.publish('state', 'online 3', { retain: true })
-    await it.world.run(4_000)
-    expect(watcher.got).toEqual([...numbers(60), 'will 1', 'online 2', 'will 2', 'online 3'])
+    await it.world.run(500)
+    expect(watcher.got).toEqual([...numbers(60 - drops.count), 'will 1', 'online 2', 'will 2', 'online 3'])
   })
 
   test('a lost connection leaves no backlog that its retransmissions would repeat', async () => {
@@ -103,11 +150,10 @@ describe.each([0, 1])('when the client returns on node %i', (at) => {
 
   test('a kick drops the backlog of its earlier connection too, but not the will', async () => {
     const { tenant, client, watcher } = await tenantWith()
-    const first = await client('c', { will: willOf('offline') })
+    const first = await client('c')
     publishAll(first, numbers(1_000))
     await leaveWithWill(first)
-    const second = await client('c', {}, at)
-    publishAll(second, ['second'])
+    await client('c', { will: willOf('offline') }, at)
     await it.world.run(100)
     expect((await it.world.resolve(adminClient().disconnect(tenant, 'c', null))).result).toBe(true)
     const count = watcher.got.length
@@ -143,6 +189,43 @@ describe.each([0, 1])('when the client returns on node %i', (at) => {
     await it.world.run(5_000)
     expect(watcher.got).toEqual(numbers(100))
   })
+})
+
+describe.each([
+  ['a reset', (client: ScriptedClient) => client.leave('cut')],
+  ['a close', (client: ScriptedClient) => client.line.end()],
+  ['a DISCONNECT that keeps the will', (client: ScriptedClient) => client.send({ cmd: 'disconnect', reasonCode: 4 })],
+])('after %s', (_, end) => {
+  test.each([
+    [{}, 0],
+    [{}, 2],
+    [{ publishesPerSecondMax: 0, inboundMessagesPerSecondMax: 20 }, 0],
+    [{ publishesPerSecondMax: 0, readBytesPerSecondMax: 400 }, 0],
+  ])('with %o, a will with a delay of %i s does not wait for 3,000 readings', async (settings, delaySeconds) => {
+    const { client, watcher, drops } = await tenantWith(settings)
+    const will = { ...willOf('offline'), properties: { willDelayInterval: delaySeconds } }
+    const device = await client('c', { ...PERSISTENT_SESSION, will })
+    publishAll(device, numbers(100))
+    await it.world.run(100)
+    publishAll(device, numbers(3_000).slice(100))
+    await it.world.run(1_500)
+    end(device)
+    await it.world.run(delaySeconds * 900)
+    expect(drops.count).toBe(0)
+    await it.world.run(delaySeconds * 100 + 400)
+    expect(watcher.got).toEqual([...numbers(3_000 - drops.count), 'offline'])
+  })
+})
+
+test('a DISCONNECT that withdraws the will keeps the backlog', async () => {
+  const { client, watcher } = await tenantWith()
+  const device = await client('c', { will: willOf('offline') })
+  publishAll(device, numbers(100))
+  device.send({ cmd: 'disconnect' })
+  await it.world.run(100)
+  device.line.end()
+  await it.world.run(5_000)
+  expect(watcher.got).toEqual(numbers(100))
 })
 
 test('a kick drops the backlog of a client that is not connected, and of no other', async () => {
@@ -232,7 +315,8 @@ test("a client's presence does not wait for its backlog", async () => {
 })
 
 test.each([1, 1_000])('reconnecting does not bypass the memory quota, with payloads of %i bytes', async (bytes) => {
-  const { username } = await tenantWith({ publishesPerSecondMax: 1, sessionMemoryBytesMax: MIB })
+  const { tenant, username } = await tenantWith({ publishesPerSecondMax: 0, sessionMemoryBytesMax: MIB })
+  onTestFinished(it.machines[0]!.node!.services.parts.router.calls.hold(tenant, 'c', () => {}))
   const codes: number[] = []
   while (codes.length < 100 && codes.at(-1) !== 0x97) {
     const client = new ScriptedClient(it, it.machines[0]!)
@@ -253,13 +337,10 @@ test('throttled clients leave most of the memory quota to others', async () => {
 })
 
 test('PUBRELs behind a waiting publish count against the bound of the queue', async () => {
-  const { client } = await tenantWith()
+  const { tenant, client } = await tenantWith()
   const pushed = vi.spyOn(ClientQueue.prototype, 'pushRequest')
   onTestFinished(() => pushed.mockRestore())
-  const first = await client('c')
-  publishAll(first, numbers(200))
-  first.leave('disconnect')
-  await it.world.run(300)
+  const release = it.machines[0]!.node!.services.parts.router.calls.hold(tenant, 'c', () => {})
   const second = await client('c')
   let completed = 0
   second.onPacket = ({ cmd }) => void (cmd === 'pubcomp' && completed++)
@@ -268,6 +349,33 @@ test('PUBRELs behind a waiting publish count against the bound of the queue', as
   await it.world.run(900)
   expect(pushed).toHaveBeenCalledTimes(999)
   expect(completed).toBe(0)
-  await it.world.run(12_000)
+  release()
+  await it.world.run(1_000)
   expect(completed).toBe(3_000)
+})
+
+// This stops a node, so it comes last.
+test('a stop lifts no rate, so unacknowledged publishes push no acknowledged one out of a queue', async () => {
+  const settings = { publishesPerSecondMax: 0, inboundMessagesPerSecondMax: 100, queueMessagesMax: 10_000 }
+  const { client, watcher, drops } = await tenantWith(settings)
+  watcher.leave('disconnect')
+  const offline = await client('offline', { ...PERSISTENT_SESSION, filters: ['data'] }, 1)
+  offline.leave('disconnect')
+  const acknowledged: string[] = []
+  for (const id of numbers(10)) {
+    const device = await client(id)
+    for (const payload of numbers(2_000).map((n) => `${id}/${n}`))
+      void device.publish('data', payload).then(({ code }) => code === 0 && acknowledged.push(payload))
+  }
+  await it.world.run(3_000)
+  const startMs = it.world.elapsedMs
+  await it.stop(it.machines[0]!)
+  const stopSeconds = (it.world.elapsedMs - startMs) / 1_000
+  expect(stopSeconds).toBeLessThan(10)
+  const { got } = await client('offline', PERSISTENT_SESSION, 1)
+  await it.world.run(3_000)
+  expect(acknowledged.length).toBeGreaterThan(200)
+  expect(got).toEqual(expect.arrayContaining(acknowledged))
+  expect(got.length).toBeLessThan(acknowledged.length + 100)
+  expect(got.length + drops.count).toBe(20_000)
 })

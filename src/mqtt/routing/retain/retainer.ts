@@ -61,7 +61,7 @@ export class Retainer {
     const stored = messages.find(({ payload }) => payload.length > 0)
     const denied = stored && retainExcess(this.#parts.quotas.of(tenant), stored.payload.length)
     const decision = denied ?? this.#admission.decide(tenant, messages, completion.context)
-    if (isPromise(decision)) return Wait.for('storage-quota', decision)
+    if (isPromise(decision)) return Wait.for('retained-read', decision)
     if (decision instanceof Error) {
       this.reportFailed(tenant, stored ?? messages[0]!, decision)
       return decision

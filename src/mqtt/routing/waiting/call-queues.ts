@@ -8,6 +8,12 @@ import { Wait } from './wait.ts'
 const WAITING_MAX = 100_000
 const WAITING_BYTES_MAX = 256 * 1024 * 1024
 
+/** A closed connection's claim on its client id. */
+export interface Hold {
+  /** Tells that connection that something waits for it, so that it waits for no rate. */
+  awaited(): void
+}
+
 export interface Call extends Entry {
   readonly bytes: number
   discard(error: Error): void
@@ -22,8 +28,7 @@ export interface Call extends Entry {
  */
 export class CallQueues {
   readonly #queues = new Map<string, PublisherQueue>()
-  /** The number of holds on each queue that has one. */
-  readonly #holds = new Map<string, number>()
+  readonly #holds = new Map<string, Set<Hold>>()
   #waiting = 0
   #waitingBytes = 0
   #whenIdle: (() => void)[] = []
@@ -45,24 +50,26 @@ export class CallQueues {
       },
     }
     this.#queueOf(key).push(entry)
+    if (this.#holds.size > 0) for (const hold of this.#holds.get(key) ?? []) hold.awaited()
   }
 
   /** Keeps everything that is queued for the client id from now on waiting, until the returned function is called. */
-  hold(tenant: TenantId, clientId: string): () => void {
+  hold(tenant: TenantId, clientId: string, awaited: Hold['awaited']): () => void {
     let release: (() => void) | null = null
     const released = new Wait('earlier-connection', (resume) => void (release = resume))
     const key = keyOf(tenant, clientId)
-    let isHeld = true
-    this.#holds.set(key, (this.#holds.get(key) ?? 0) + 1)
-    this.#queueOf(key).push({ attempt: () => (isHeld ? released : null) })
+    const hold = { awaited }
+    const holds = this.#holds.getOrInsert(key, new Set()).add(hold)
+    this.#queueOf(key).push({ attempt: () => (holds.has(hold) ? released : null) })
     return () => {
-      if (!isHeld) return
-      isHeld = false
-      const left = this.#holds.get(key)! - 1
-      if (left === 0) this.#holds.delete(key)
-      else this.#holds.set(key, left)
+      if (!holds.delete(hold)) return
+      if (holds.size === 0) this.#holds.delete(key)
       release?.()
     }
+  }
+
+  holdsOf(tenant: TenantId, clientId: string): Hold[] {
+    return [...(this.#holds.get(keyOf(tenant, clientId)) ?? [])]
   }
 
   isHeld(tenant: TenantId, clientId: string): boolean {
@@ -80,6 +87,11 @@ export class CallQueues {
       }
       queue.push({ attempt })
     })
+  }
+
+  /** Attempts the calls that wait for a rate again, because a stop refuses them. */
+  retryRated(): void {
+    for (const queue of [...this.#queues.values()]) if (queue.waitsFor === 'storage-rate') queue.retry()
   }
 
   /** Resolves when no call waits. Null if none does. */

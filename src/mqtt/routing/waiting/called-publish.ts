@@ -36,7 +36,7 @@ export class CalledPublish extends QueuedPublish {
   override attempt(queue: PublisherQueue): Wait | null {
     const { rulesArrival } = this.#terms
     this.#terms.rulesArrival = null
-    const wait = rulesArrival === null ? super.attempt(queue) : Wait.for(null, rulesArrival)
+    const wait = rulesArrival === null ? super.attempt(queue) : Wait.for('first-rules', rulesArrival)
     const { routed } = this.context
     if (wait !== null || this.#hasFailed || routed === undefined) return wait
     if (queue.broadcast === null) routed()

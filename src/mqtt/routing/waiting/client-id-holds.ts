@@ -4,6 +4,7 @@
  *
  * Each request lists the ids of all live holds, so any request repairs what a lost message or a restart has left behind.
  * It also renews their lease. A hold's tenant and client id are sent once, and again if the receiver lacks them.
+ * A request also lists the receiver's own holds for which something waits at the sender.
  */
 
 import { BrokerError } from '../../../base/errors.ts'
@@ -32,6 +33,8 @@ export interface HoldList {
   /** The ids of all live holds in ascending order, each as its difference from the one before. */
   live: number[]
   added: Hold[]
+  /** The receiver's holds for which a will or a publish waits at the sender. A process of 0.8.0 ignores it. */
+  awaited?: { incarnation: number; ids: number[] }
 }
 
 /** The response is the first live id that the receiver lacks, or null. Needs the feature gate `publisher-queues`. */
@@ -47,7 +50,7 @@ export const CLIENT_ID_HOLDS: RequestChannel<HoldList, { lacks: number | null }>
 
 export type HoldCluster = Omit<LiveBarrierCluster, 'whenArrived' | 'watchAlive'>
 /** Makes a client id's will and publishes wait in this process. Returns the function that ends the wait. */
-type StartHold = (tenant: TenantId, clientId: string) => () => void
+type StartHold = (tenant: TenantId, clientId: string, awaited: () => void) => () => void
 type Timers = Pick<Clock, 'after' | 'monotonic'>
 
 interface Peer {
@@ -71,7 +74,7 @@ export class ClientIdHolds {
   readonly #received: ReceivedHolds
   readonly #unwatch: (() => void) | undefined
   readonly #peers = new Map<string, Peer>()
-  readonly #live = new Map<number, Hold>()
+  readonly #live = new Map<number, { hold: Hold; awaited(): void }>()
   /** By ascending id, the functions that resolve the pending announcements. */
   readonly #unconfirmed = new Map<number, () => void>()
   #nextId = 1
@@ -80,11 +83,16 @@ export class ClientIdHolds {
   constructor(clock: Timers, cluster: HoldCluster | undefined, hold: StartHold) {
     this.#clock = clock
     this.#cluster = cluster
-    this.#received = new ReceivedHolds(clock, hold)
+    this.#received = new ReceivedHolds(clock, hold, (node) => this.#sendSoon(this.#peers.get(node)))
     this.#unwatch = cluster?.watchPublishers((nodes) => this.#setPeers(nodes))
     cluster?.peers.handleRequests(CLIENT_ID_HOLDS, (list, call) => {
-      if (isValid(list)) call.answer({ lacks: this.#received.apply(call.from, list) })
-      else call.fail(new BrokerError('INVALID_ARGUMENT', 'Cannot hold publishes back: the list of holds is malformed'))
+      if (!isValid(list))
+        return call.fail(
+          new BrokerError('INVALID_ARGUMENT', 'Cannot hold publishes back: the list of holds is malformed'),
+        )
+      if (list.awaited?.incarnation === cluster.incarnation)
+        for (const id of list.awaited.ids) this.#live.get(id)?.awaited()
+      call.answer({ lacks: this.#received.apply(call.from, list) })
     })
   }
 
@@ -92,12 +100,13 @@ export class ClientIdHolds {
    * Makes the other processes hold a client id until `until` settles. Resolves when the reachable ones do, when `until`
    * settles, or after {@link ANNOUNCE_MS_MAX}. Returns null, and holds nothing, if the gate is closed or there are
    * {@link HOLDS_MAX} holds.
+   * @param awaited called when something waits for the hold in another process
    */
-  announce(tenant: TenantId, clientId: string, until: Promise<unknown>): Promise<void> | null {
+  announce(tenant: TenantId, clientId: string, until: Promise<unknown>, awaited: () => void): Promise<void> | null {
     if (this.#cluster === undefined) return Promise.resolve()
     if (!this.#cluster.isOpen('publisher-queues') || this.#live.size >= HOLDS_MAX) return null
     const id = this.#nextId++
-    this.#live.set(id, [id, tenant, clientId])
+    this.#live.set(id, { hold: [id, tenant, clientId], awaited })
     return new Promise((resolve) => {
       const confirm = (): void => {
         this.#unconfirmed.delete(id)
@@ -139,12 +148,14 @@ export class ClientIdHolds {
   }
 
   #changed(): void {
-    for (const peer of this.#peers.values()) {
-      if (peer.isBehind) continue
-      peer.isBehind = true
-      if (!peer.isInFlight) this.#schedule(peer)
-    }
+    for (const peer of this.#peers.values()) this.#sendSoon(peer)
     this.#confirm()
+  }
+
+  #sendSoon(peer: Peer | undefined): void {
+    if (peer === undefined || peer.isBehind) return
+    peer.isBehind = true
+    if (!peer.isInFlight) this.#schedule(peer)
   }
 
   #schedule(peer: Peer): void {
@@ -157,8 +168,10 @@ export class ClientIdHolds {
   #send(peer: Peer): void {
     const { peers, incarnation } = this.#cluster!
     const list: HoldList = { incarnation, live: [], added: [] }
+    const awaited = this.#received.awaitedOf(peer.node)
+    if (awaited !== null) list.awaited = awaited
     let last = 0
-    for (const [id, hold] of this.#live) {
+    for (const [id, { hold }] of this.#live) {
       list.live.push(id - last)
       last = id
       if (id < peer.sentBelow || list.added.length === ADDED_MAX) continue
@@ -172,7 +185,7 @@ export class ClientIdHolds {
       peer.isInFlight = false
       if (response === null) {
         // The last holds need no retry, because their lease ends.
-        peer.isBehind ||= this.#live.size > 0
+        peer.isBehind ||= this.#live.size > 0 || awaited !== null
         peer.nextMs = this.#clock.monotonic() + RETRY_MS
       } else {
         peer.sentBelow = peer.heldBelow = response.lacks ?? last + 1
@@ -197,40 +210,66 @@ export class ClientIdHolds {
   }
 }
 
+interface ReceivedHold {
+  end(): void
+  isAwaited: boolean
+}
+
 /** The holds that other processes have announced. Those of one process share a lease. */
 class ReceivedHolds {
   readonly #clock: Timers
   readonly #hold: StartHold
-  readonly #leases = new Map<NodeId, { incarnation: number; ends: Map<number, () => void>; cancelTimer: () => void }>()
+  readonly #onAwaited: (holder: NodeId) => void
+  readonly #leases = new Map<
+    NodeId,
+    { incarnation: number; holds: Map<number, ReceivedHold>; cancelTimer: () => void }
+  >()
   #isStopped = false
 
-  constructor(clock: Timers, hold: StartHold) {
+  constructor(clock: Timers, hold: StartHold, onAwaited: (holder: NodeId) => void) {
     this.#clock = clock
     this.#hold = hold
+    this.#onAwaited = onAwaited
   }
 
   /** Returns the first live id whose client is unknown. Later holds do not start before it, so that they keep their order. */
   apply(from: NodeId, { incarnation, live, added }: HoldList): number | null {
     if (this.#isStopped) return null
     if (this.#leases.get(from)?.incarnation !== incarnation) this.#expire(from)
-    const before = this.#leases.get(from)?.ends
+    const before = this.#leases.get(from)?.holds
     const named = new Map(added.map((hold) => [hold[0], hold]))
-    const ends = new Map<number, () => void>()
+    const holds = new Map<number, ReceivedHold>()
     let lacks: number | null = null
     let id = 0
     for (const difference of live) {
       id += difference
       const hold = lacks === null ? named.get(id) : undefined
-      const end = before?.get(id) ?? (hold && this.#hold(hold[1], hold[2]))
+      const received = before?.get(id) ?? (hold && this.#start(from, hold))
       before?.delete(id)
-      if (end === undefined) lacks ??= id
-      else ends.set(id, end)
+      if (received === undefined) lacks ??= id
+      else holds.set(id, received)
     }
     // The old lease now has only the holds that have ended. They end last, so that two holds of a client id leave no gap.
     this.#expire(from)
-    if (ends.size > 0)
-      this.#leases.set(from, { incarnation, ends, cancelTimer: this.#clock.after(LEASE_MS, () => this.#expire(from)) })
+    if (holds.size > 0)
+      this.#leases.set(from, { incarnation, holds, cancelTimer: this.#clock.after(LEASE_MS, () => this.#expire(from)) })
     return lacks
+  }
+
+  #start(from: NodeId, [, tenant, clientId]: Hold): ReceivedHold {
+    const awaited = () => {
+      if (received.isAwaited) return
+      received.isAwaited = true
+      this.#onAwaited(from)
+    }
+    const received: ReceivedHold = { end: this.#hold(tenant, clientId, awaited), isAwaited: false }
+    return received
+  }
+
+  awaitedOf(holder: NodeId): NonNullable<HoldList['awaited']> | null {
+    const lease = this.#leases.get(holder)
+    const ids = [...(lease?.holds ?? [])].filter(([, { isAwaited }]) => isAwaited).map(([id]) => id)
+    return ids.length === 0 ? null : { incarnation: lease!.incarnation, ids }
   }
 
   stop(): void {
@@ -242,11 +281,12 @@ class ReceivedHolds {
     const lease = this.#leases.get(from)
     this.#leases.delete(from)
     lease?.cancelTimer()
-    for (const end of lease?.ends.values() ?? []) end()
+    for (const { end } of lease?.holds.values() ?? []) end()
   }
 }
 
-function isValid({ live, added }: HoldList): boolean {
+function isValid({ live, added, awaited }: HoldList): boolean {
+  if (awaited !== undefined && !(Array.isArray(awaited?.ids) && awaited.ids.length <= HOLDS_MAX)) return false
   if (!Array.isArray(live) || live.length > HOLDS_MAX || !Array.isArray(added) || added.length > ADDED_MAX) return false
   const isHold = (hold: Hold): boolean => typeof hold?.[1] === 'string' && typeof hold[2] === 'string'
   return live.every((difference) => Number.isSafeInteger(difference) && difference > 0) && added.every(isHold)

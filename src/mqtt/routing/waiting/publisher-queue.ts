@@ -1,6 +1,6 @@
 import { Fifo } from '../../../base/collections/fifo.ts'
 import type { Broadcast } from '../broadcast/broadcast.ts'
-import { Wait } from './wait.ts'
+import { Wait, type WaitKind } from './wait.ts'
 
 export interface Entry {
   /** Set by the queue if the entry was not handled as it arrived. */
@@ -33,7 +33,7 @@ export class PublisherQueue {
   /** The broadcast that an earlier entry has begun or joined, until it ends. */
   broadcast: Broadcast | null = null
   /** The latest wait that timed out. The entries behind it fail at once, instead of waiting as long in turn. */
-  timeout: { reason: Wait['reason']; error: Error; untilMs: number } | null = null
+  timeout: { kind: WaitKind; error: Error; untilMs: number } | null = null
   readonly #entries = new Fifo<Entry>()
   readonly #observer: QueueObserver
   #wait: Wait | null = null
@@ -51,8 +51,8 @@ export class PublisherQueue {
     return this.#entries.length
   }
 
-  get waitsFor(): Wait['reason'] {
-    return this.#wait?.reason ?? null
+  get waitsFor(): WaitKind | null {
+    return this.#wait?.kind ?? null
   }
 
   /** Whether a new request would have nothing ahead of it. */
@@ -131,7 +131,7 @@ export class PublisherQueue {
     this.#attempted = null
     if (wait === null) this.#entries.shift()
     else this.#await(wait)
-    if (wait?.reason === 'storage-quota') for (const entry of this.#entries) if (entry !== first) entry.readAhead?.()
+    if (wait?.kind === 'retained-read') for (const entry of this.#entries) if (entry !== first) entry.readAhead?.()
   }
 
   #await(wait: Wait): void {

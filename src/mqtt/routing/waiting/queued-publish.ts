@@ -12,7 +12,7 @@ import { ORIGINS, type OriginName } from '../origins.ts'
 import type { PublishContext, Published } from '../publish-completion.ts'
 import type { Retainer } from '../retain/retainer.ts'
 import type { Entry, PublisherQueue } from './publisher-queue.ts'
-import { Wait } from './wait.ts'
+import { Wait, type WaitKind } from './wait.ts'
 
 /** After a wait has timed out, the publisher's messages that need the same thing fail immediately for this many ms. */
 const TIMEOUT_SHARED_MS = 1_000
@@ -35,7 +35,7 @@ export interface QueueStage {
   readonly events: Pick<EventBus, 'drop'>
   /** Counts the queued publishes, to number them in the order of their arrival. */
   arrivals: number
-  /** True during an orderly stop. No message waits for a rate then, because it would be lost. */
+  /** True during an orderly stop. A call does not wait for a rate then. */
   isStopping: boolean
 }
 
@@ -123,9 +123,9 @@ export abstract class QueuedPublish implements Entry {
 
   #awaitLease(queue: PublisherQueue): Wait | Error | null {
     const { router } = this.stage
-    if (this.#lease instanceof Error) return this.#timedOut(queue, 'routing-table', this.#lease)
+    if (this.#lease instanceof Error) return this.#timedOut(queue, 'match-lease', this.#lease)
     if (this.message.qos === 0 || this.#lease || router.hasMatchLease(this.tenant)) return null
-    const wait = new Wait('routing-table', (resume) =>
+    const wait = new Wait('match-lease', (resume) =>
       router.awaitMatchLease(this.tenant, this.message, (error) => {
         this.#lease = error ?? true
         resume()
@@ -141,10 +141,9 @@ export abstract class QueuedPublish implements Entry {
     if (!use.slowed || !this.hasWaited || rates === 'exempt' || rates === 'wait') return null
     const spent = use.spent(storageRates(this.message.retain, true), this.#overdrawable)
     if (spent === null) return null
-    if (this.#overdrawable !== null) return use.refusal(spent)
-    if (this.stage.isStopping) return null
+    if (this.#overdrawable !== null || (rates === 'refuse' && this.stage.isStopping)) return use.refusal(spent)
     this.#lease = null
-    return new Wait('tenant-rate', (release) => {
+    return new Wait('storage-rate', (release) => {
       const publisher = { release }
       use.hold(publisher)
       return () => use.release(publisher)
@@ -164,7 +163,7 @@ export abstract class QueuedPublish implements Entry {
     const { context } = this
     this.#lease = null
     this.#hasTurn = false
-    if (context.storedSizes instanceof Error) this.#timedOut(queue, 'storage-quota', context.storedSizes)
+    if (context.storedSizes instanceof Error) this.#timedOut(queue, 'retained-read', context.storedSizes)
     if (this.hasWaited && !this.#renew(isStored)) return this.#expire()
     context.broadcast = queue.broadcast
     const wait = this.pass()
@@ -199,12 +198,12 @@ export abstract class QueuedPublish implements Entry {
     return null
   }
 
-  #timedOut(queue: PublisherQueue, reason: Wait['reason'], error: Error): Error {
-    queue.timeout = { reason, error, untilMs: this.stage.clock.monotonic() + TIMEOUT_SHARED_MS }
+  #timedOut(queue: PublisherQueue, kind: WaitKind, error: Error): Error {
+    queue.timeout = { kind, error, untilMs: this.stage.clock.monotonic() + TIMEOUT_SHARED_MS }
     return error
   }
 
-  #recentTimeout({ timeout }: PublisherQueue, { reason }: Wait): Error | null {
-    return timeout?.reason === reason && this.stage.clock.monotonic() < timeout.untilMs ? timeout.error : null
+  #recentTimeout({ timeout }: PublisherQueue, { kind }: Wait): Error | null {
+    return timeout?.kind === kind && this.stage.clock.monotonic() < timeout.untilMs ? timeout.error : null
   }
 }

@@ -46,7 +46,8 @@ test.each([
   const harness = await new Harness({ auth }).start()
   const client = await harness.connect({ ...wish, username: 'alice' })
   expect([await client.subscribe(filter, 1), await client.subscribe('b', 1)]).toEqual([1, 1])
-  const filters = () => harness.server.sessions.subscriptions('default' as never, 'p')!.map((each) => each.filter)
+  const filters = () =>
+    harness.server.sessions.subscriptions('default' as never, 'p', () => {})!.map((each) => each.filter)
   const become = async (allowed: readonly string[]) => {
     change('alice', allowed)
     await harness.world.run(1000)
@@ -183,7 +184,7 @@ test("the publishes that a revoked user's closed connection has left waiting are
   const harness = await new Harness({ auth }).start()
   const bob = await harness.connect({ username: 'bob' })
   await bob.subscribe('a', 1)
-  const release = harness.router.calls.hold('default' as never, 'p')
+  const release = harness.router.calls.hold('default' as never, 'p', () => {})
   const alice = await harness.connect({ clientId: 'p', username: 'alice' })
   alice.publish('a', 'waiting')
   alice.send({ type: 'disconnect', reasonCode: 0, properties: {} })

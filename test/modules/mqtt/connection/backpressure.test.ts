@@ -75,7 +75,7 @@ const CASES: Record<BackpressureReason, Case> = {
   },
   'earlier-connection': {
     count: 2,
-    before: ({ router }) => router.calls.hold(tenant, 'publisher'),
+    before: ({ router }) => router.calls.hold(tenant, 'publisher', () => {}),
   },
   broadcast: { count: 3, sessions: 3, sessionsMax: 2, cause: stallStorage },
   'storage-quota': { count: 3, bytes: 60_000, settings: { persistentSessionBytesMax: 1 << 20 }, cause: stallStorage },

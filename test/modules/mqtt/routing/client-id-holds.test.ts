@@ -43,6 +43,7 @@ class Network {
   start(node: string) {
     const held: string[] = []
     const log: string[] = []
+    const awaiters = new Map<string, () => void>()
     const peers = {
       node,
       linkState: (to: string) => (this.down.has(to) ? 'waiting' : 'open'),
@@ -60,7 +61,8 @@ class Network {
       return () => {}
     }
     const cluster = { peers, incarnation: ++this.#incarnation, isOpen: () => this.isOpen, watchPublishers }
-    const clientIdHolds = new ClientIdHolds(clock, cluster, (_, clientId) => {
+    const clientIdHolds = new ClientIdHolds(clock, cluster, (_, clientId, awaited) => {
+      awaiters.set(clientId, awaited)
       held.push(clientId)
       log.push(`+${clientId}`)
       return () => {
@@ -70,12 +72,15 @@ class Network {
     })
     for (const watcher of this.#watchers.values()) watcher([...this.#watchers.keys()])
     const announce = (clientId: string) => {
-      const hold = { isConfirmed: false, end: () => {}, fail: () => {} }
+      const hold = { isConfirmed: false, isAwaited: false, end: () => {}, fail: () => {} }
       const until = new Promise<void>((end, fail) => Object.assign(hold, { end, fail }))
-      void clientIdHolds.announce(TENANT, clientId, until)!.then(() => Object.assign(hold, { isConfirmed: true }))
+      const awaited = () => Object.assign(hold, { isAwaited: true })
+      void clientIdHolds
+        .announce(TENANT, clientId, until, awaited)!
+        .then(() => Object.assign(hold, { isConfirmed: true }))
       return hold
     }
-    return { clientIdHolds, held, log, announce }
+    return { clientIdHolds, held, log, announce, awaiters }
   }
 }
 type Respond = (error: BrokerError | null, response: unknown) => void
@@ -89,6 +94,10 @@ frozen<HoldList>('a list of holds', onChannel(CLIENT_ID_HOLDS.request), {
   list: [
     { incarnation: 7, live: [2, 1], added: [[3, TENANT, 'c1']] },
     '{"incarnation":7,"live":[2,1],"added":[[3,"t","c1"]]}',
+  ],
+  awaited: [
+    { incarnation: 7, live: [], added: [], awaited: { incarnation: 4, ids: [2] } },
+    '{"incarnation":7,"live":[],"added":[],"awaited":{"incarnation":4,"ids":[2]}}',
   ],
 })
 frozen('the response to a list of holds', onChannel(CLIENT_ID_HOLDS.answer), {
@@ -113,6 +122,34 @@ test('the others hold in order until the work settles, and then no timer is left
   expect([b.log, c.held, clock.pending]).toEqual([['+x', '+y', '-x', '-y'], [], 0])
 })
 
+test('the holder learns which hold is awaited, also after a lost request', async () => {
+  const { network, a, b } = three()
+  const [x, y, z] = [a.announce('x'), a.announce('y'), a.announce('z')]
+  await pass(10)
+  b.awaiters.get('y')!()
+  await pass(5)
+  expect([x.isAwaited, y.isAwaited]).toEqual([false, true])
+  network.cut.add('a')
+  b.awaiters.get('z')!()
+  await pass(5)
+  network.cut.clear()
+  expect(z.isAwaited).toBe(false)
+  await pass(1_300)
+  expect([x.isAwaited, z.isAwaited]).toEqual([false, true])
+})
+
+test("a restarted holder ignores what awaits its earlier incarnation's holds", async () => {
+  const { network, a, b } = three()
+  a.announce('x')
+  await pass(10)
+  a.clientIdHolds.stop()
+  network.cut.add('b')
+  const y = network.start('a').announce('y')
+  b.awaiters.get('x')!()
+  await pass(10)
+  expect(y.isAwaited).toBe(false)
+})
+
 test('two holds of one client id leave no gap', async () => {
   const { a, b } = three()
   const first = a.announce('x')
@@ -125,16 +162,16 @@ test('two holds of one client id leave no gap', async () => {
 
 test('nothing is announced while the gate is closed, or beyond the limit', async () => {
   await expect(
-    new ClientIdHolds(clock, undefined, () => () => {}).announce(TENANT, 'x', NEVER),
+    new ClientIdHolds(clock, undefined, () => () => {}).announce(TENANT, 'x', NEVER, () => {}),
   ).resolves.toBeUndefined()
   const network = new Network()
   const { clientIdHolds } = network.start('a')
   network.isOpen = false
-  expect(clientIdHolds.announce(TENANT, 'x', NEVER)).toBeNull()
+  expect(clientIdHolds.announce(TENANT, 'x', NEVER, () => {})).toBeNull()
   network.isOpen = true
-  await Promise.all(Array.from({ length: HOLDS_MAX - 1 }, () => clientIdHolds.announce(TENANT, 'x', NEVER)))
-  await expect(clientIdHolds.announce(TENANT, 'x', NEVER)).resolves.toBeUndefined()
-  expect(clientIdHolds.announce(TENANT, 'x', NEVER)).toBeNull()
+  await Promise.all(Array.from({ length: HOLDS_MAX - 1 }, () => clientIdHolds.announce(TENANT, 'x', NEVER, () => {})))
+  await expect(clientIdHolds.announce(TENANT, 'x', NEVER, () => {})).resolves.toBeUndefined()
+  expect(clientIdHolds.announce(TENANT, 'x', NEVER, () => {})).toBeNull()
 })
 
 test('an announcement waits for a silent process until its timeout, and not for one whose link is down', async () => {

@@ -21,7 +21,7 @@ function setUp() {
   /** An entry that waits until `open` is called. */
   const gated = (name: string) => {
     let resume: (() => void) | null = null
-    const wait = new Wait('tenant-rate', (callback) => {
+    const wait = new Wait('storage-rate', (callback) => {
       resume = callback
       return () => log.push(`cancelled ${name}`)
     })
@@ -35,7 +35,7 @@ test('only the first entry waits, and the others follow it in order', () => {
   const { log, queue, entry, gated } = setUp()
   const [b, d] = [gated('b'), gated('d')]
   for (const each of [entry('a'), b.entry, entry('c'), d.entry]) queue.push(each)
-  expect([log, queue.length, queue.waitsFor]).toEqual([['a'], 3, 'tenant-rate'])
+  expect([log, queue.length, queue.waitsFor]).toEqual([['a'], 3, 'storage-rate'])
   b.open()
   expect(log).toEqual(['a', 'b', 'c'])
   d.open()
@@ -72,9 +72,9 @@ test('entries that leave together share a broadcast, and a later one waits for i
 test("each hold keeps back its client's later calls, and no other client's", () => {
   const { log, entry } = setUp()
   const calls = new CallQueues()
-  const releaseFirst = calls.hold(TENANT, 'c')
+  const releaseFirst = calls.hold(TENANT, 'c', () => {})
   calls.push(TENANT, 'c', entry('will 1'))
-  const releaseSecond = calls.hold(TENANT, 'c')
+  const releaseSecond = calls.hold(TENANT, 'c', () => {})
   calls.push(TENANT, 'c', entry('will 2'))
   calls.push(TENANT, 'other', entry('other'))
   releaseFirst()

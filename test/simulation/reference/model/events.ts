@@ -2,6 +2,7 @@
 import {
   type Batch,
   type Connection,
+  connectionsOf,
   endingMs,
   type History,
   maintenanceMs,
@@ -135,8 +136,35 @@ function isOrderly(history: History, connection: Connection): boolean {
   return leftBy === 'disconnect' && endingMs(history, connection) === leftMs
 }
 
+/**
+ * Returns when a will, or a publish or will of a later connection, surely waits for this connection's publishes. Those that
+ * still wait for a rate are then dropped.
+ */
+export function awaitedMs(history: History, connection: Connection, happens: Event['happens'][] = ['surely']): number {
+  const lines = connectionsOf(history, connection.client).filter(({ sentMs }) => sentMs >= connection.sentMs)
+  const wills = lines.flatMap((line) => willOf(history, line)).filter((will) => happens.includes(will.happens))
+  const publishes = lines
+    .slice(1)
+    .flatMap(({ requests }) => requests)
+    .filter(({ type, result }) => type === 'publish' && happens.includes(result === null ? 'perhaps' : 'surely'))
+  return Math.min(...wills.map(({ lastSentMs }) => lastSentMs), ...publishes.map(({ sentMs }) => sentMs))
+}
+
+function mayDropForRate(history: History, connection: Connection): boolean {
+  const { inboundMessagesPerSecondMax, persistentFanoutBytesPerSecondMax } = history.settings
+  if ((inboundMessagesPerSecondMax ?? persistentFanoutBytesPerSecondMax) === undefined) return false
+  if (endingMs(history, connection) === Infinity) return false
+  const stopMs = maintenanceMs(history, connection.node, { fromMs: connection.sentMs, untilMs: Infinity })
+  return stopMs < Infinity || awaitedMs(history, connection, ['surely', 'perhaps']) < Infinity
+}
+
 /** Whether a packet without a response cannot have been lost with its connection. */
 function wasRead(history: History, connection: Connection, sentMs: number): boolean {
+  // Other packets may pass a publish that waits for a rate.
+  if (mayDropForRate(history, connection))
+    return connection.requests.some(
+      (later) => later.type === 'publish' && later.sentMs > sentMs && later.result !== null,
+    )
   if (endingMs(history, connection) === Infinity || isOrderly(history, connection)) return true
   return connection.requests.some((later) => later.sentMs > sentMs && later.result !== null)
 }

@@ -2,7 +2,7 @@
 import type { Delivery } from './causes.ts'
 import type { Published } from './events.ts'
 import { ACCURACY, adaptationOf } from './limits.ts'
-import { nameOf, type Run } from './run.ts'
+import { isSame, nameOf, type Run } from './run.ts'
 import { liveCopy } from './session.ts'
 import type { State } from './subscriber.ts'
 
@@ -24,12 +24,27 @@ export function checkQuotas(run: Run, bySubscriber: Delivery[][]): void {
     const stores = (state: State) => state.connection?.sessionSeconds && liveCopy(state, message)?.qos
     return run.subscribers.filter((each) => each.statesMet(message).every(stores)).length * message.payload.length
   }
-  checkRate(run, accepted, settings.inboundMessagesPerSecondMax, () => 1)
+  const routed = [...accepted, ...unacknowledged(run, accepted, bySubscriber.flat())].sort(
+    (a, b) => a.sentMs - b.sentMs,
+  )
+  checkRate(run, routed, settings.inboundMessagesPerSecondMax, () => 1)
   checkRate(run, accepted, settings.persistentFanoutBytesPerSecondMax, queuedBytes)
   const queues = bySubscriber.map((deliveries) => deliveries.flatMap((each) => storedAs(each, accepted)))
   for (const [i, queue] of queues.entries()) checkQueue(run, run.subscribers[i]!.client, queue)
   checkQueuedBytes(run, queues.flat())
   checkRetainedTopics(run, bySubscriber.flat())
+}
+
+/** Returns the publishes that were delivered without a response. Their first arrival takes its place. */
+function unacknowledged(run: Run, accepted: Published[], deliveries: Delivery[]): Published[] {
+  if (run.history.settings.inboundMessagesPerSecondMax === undefined) return []
+  return run.messages.flatMap((message) => {
+    const { request, isRefusable, payload } = message
+    if (request?.result !== null || request.repeats !== null || !isRefusable || payload === '') return []
+    if (accepted.some((each) => isSame(each, message))) return []
+    const respondedMs = Math.min(...deliveries.filter((each) => isSame(each, message)).map(({ atMs }) => atMs))
+    return respondedMs === Infinity ? [] : [{ ...message, request: { ...request, respondedMs } }]
+  })
 }
 
 /** Each publisher may overdraw a rate by one message. */

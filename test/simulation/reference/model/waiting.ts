@@ -1,5 +1,5 @@
 /** How long things may take in simulated time. On a real clock, all these times are Infinity. */
-import type { Published } from './events.ts'
+import { awaitedMs, type Published } from './events.ts'
 import { endingMs, type Interval, patienceOf, successorOf } from './history.ts'
 import { mayWaitForQuota } from './limits.ts'
 import type { Run } from './run.ts'
@@ -7,7 +7,7 @@ import type { Subscriber } from './subscriber.ts'
 
 /** A process gets only a share of a rate, until the nodes have redistributed it. */
 const RATE_SHARES = 3
-/** A connection looks for pings once its reads have been paused for this long. */
+/** A connection looks for pings, and for its close, once its reads have been paused for this long. */
 const READ_AHEAD_MS = 1_000
 
 /** A publisher under backpressure learns of free space in a queue within this time. */
@@ -21,17 +21,25 @@ interface Task {
   ms: number
 }
 
-/** Returns how long the rate quotas make later requests wait for each message. */
-function rateTasks({ history: { settings }, messages, subscribers, groups }: Run): Task[] {
-  const { inboundMessagesPerSecondMax = Infinity, persistentFanoutBytesPerSecondMax = Infinity } = settings
-  return messages.map(({ sentMs, payload }) => {
+/**
+ * Returns how long the rate quotas make later requests wait for each message. An ended connection uses a rate only until
+ * something waits for that connection. The last message before that may overdraw the rate.
+ */
+function listRateTasks({ history, messages, subscribers, groups }: Run): Task[] {
+  const { inboundMessagesPerSecondMax = Infinity, persistentFanoutBytesPerSecondMax = Infinity } = history.settings
+  const leftMsByLine = new Map<Published['line'], number>()
+  return messages.map(({ sentMs, payload, line }) => {
     const bytes = (subscribers.length + groups.length) * payload.length
-    return {
-      sentMs,
-      ms: RATE_SHARES * 1_000 * (1 / inboundMessagesPerSecondMax + bytes / persistentFanoutBytesPerSecondMax),
-    }
+    const ms = RATE_SHARES * 1_000 * (1 / inboundMessagesPerSecondMax + bytes / persistentFanoutBytesPerSecondMax)
+    if (ms === 0 || line === null || !('client' in line)) return { sentMs, ms }
+    const leftMs = leftMsByLine.get(line) ?? awaitedMs(history, line) + READ_AHEAD_MS - sentMs + ms
+    leftMsByLine.set(line, leftMs - ms)
+    return { sentMs, ms: leftMs > 0 ? ms : 0 }
   })
 }
+
+const rateTasksByRun = new WeakMap<Run, Task[]>()
+const rateTasks = (run: Run): Task[] => rateTasksByRun.getOrInsertComputed(run, listRateTasks)
 
 /** Adds the time for delivering each message, unless it was done before `sinceMs`. */
 function allTasks(run: Run, sinceMs = 0): Task[] {
