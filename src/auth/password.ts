@@ -1,7 +1,13 @@
 import { pbkdf2, randomBytes, scrypt, timingSafeEqual } from 'node:crypto'
 import { promisify } from 'node:util'
 import { deriveNatively, type HashJob } from './hash-threads/derive.ts'
-import { DIGEST_BYTES, HASH_MEMORY_BYTES_MAX, type StoredPassword, unpaddedBase64 } from './password-formats.ts'
+import {
+  DIGEST_BYTES,
+  HASH_MEMORY_BYTES_MAX,
+  parseStoredPassword,
+  type StoredPassword,
+  unpaddedBase64,
+} from './password-formats.ts'
 
 export { parseStoredPassword, type StoredPassword } from './password-formats.ts'
 
@@ -83,4 +89,10 @@ export function costMs(stored: StoredPassword): number {
     case 'sha512':
       return 0.001
   }
+}
+
+/** Whether a hash is one of this password. Two hashes of one password differ by their salts. */
+export async function isHashOf(hash: string | null | undefined, password: string): Promise<boolean> {
+  const stored = parseStoredPassword(hash ?? '')
+  return stored !== null && (await verifyPassword(stored, Buffer.from(password)))
 }

@@ -1,4 +1,5 @@
 import { join, resolve } from 'node:path'
+import { DEFAULT_ROLE } from '../auth/builtin/records.ts'
 import { servesHttp, usesWebSocket } from '../mqtt/listener/types.ts'
 import { sslPolicyOf } from '../postgres-client/postgres.ts'
 import { authProviders, usesAuth } from './auth-providers.ts'
@@ -31,6 +32,11 @@ export function findAccessNotes(config: Config, tokenFile: string): string[] {
       notes.push(
         `${key}: needs no login, so it refuses a Host header with another name than localhost, unless ${key}.origins has it`,
       )
+  }
+  if (usesAuth(config, 'builtin') && !config.roles.some(({ name }) => name === DEFAULT_ROLE)) {
+    notes.push(
+      'roles: a user without a role gets the role "default", which allows nothing in a new cluster or tenant. Give users roles, or define that one',
+    )
   }
   const databases = Object.entries(config.connectors).map(([name, options]) => [`connectors.${name}`, options] as const)
   const logins = usesAuth(config, 'postgres') ? [['plugins.authPostgres', config.plugins.authPostgres] as const] : []

@@ -26,6 +26,7 @@ import {
 import { listenerProviders, usesAuth } from './auth-providers.ts'
 import { checkClientCertificates } from './client-certificates.ts'
 import type { Config, ListenerConfig } from './schema.ts'
+import { checkConfiguredRoles } from './schema-roles.ts'
 import { splitSecrets } from './secret-list.ts'
 import { checkTlsSettings } from './tls-settings.ts'
 
@@ -48,6 +49,7 @@ export function checkRules(config: Config): string[] {
     ...checkConnectors(config),
     ...checkStreams(config),
     ...checkConfiguredGroups(config.groups),
+    ...checkConfiguredRoles(config.roles),
     ...checkWorkers(config),
     ...checkListenerAuth(config),
     ...checkProviderLists(config),

@@ -14,6 +14,7 @@ import { LISTENER_OPTIONS } from './schema-listener.ts'
 import { METRICS_OPTIONS, SYS_OPTIONS, USAGE_OPTIONS } from './schema-metrics.ts'
 import { PLUGIN_OPTIONS } from './schema-plugins.ts'
 import { REBALANCE_OPTIONS } from './schema-rebalance.ts'
+import { ROLES_OPTION } from './schema-roles.ts'
 import { RULES_OPTION } from './schema-rules.ts'
 import { STORE_OPTIONS } from './schema-store.ts'
 import { withSecretFiles } from './secrets.ts'
@@ -175,6 +176,7 @@ export const SCHEMA = {
   streams: { ...STREAMS_OPTION, reload: 'always', equalOn: ROLES },
   groups: { ...GROUPS_OPTION, reload: 'always', equalOn: ROLES },
   rules: RULES_OPTION,
+  roles: ROLES_OPTION,
   dist: { type: 'group', equalOn: ['dist'], sentence: 'Replication of subscriptions.', options: RANGE_OPTIONS },
   inbox: {
     type: 'group',

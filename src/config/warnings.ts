@@ -7,6 +7,7 @@ import { defaultSettings, type TenantSettings } from '../tenant/settings.ts'
 import { ineffectiveSettings } from '../tenant/settings-warnings.ts'
 import { checksPasswords, listenerProviders, usesAuth } from './auth-providers.ts'
 import type { Config, ListenerConfig } from './schema.ts'
+import { configuredRoleWarnings } from './schema-roles.ts'
 import { resemblesList, SECRET_LENGTH_MIN } from './secret-list.ts'
 import { cipherWarnings } from './tls-settings.ts'
 
@@ -38,6 +39,7 @@ export function findWarnings(config: Config, changed: ReadonlySet<string>): stri
     ),
     ...checkTenants(config),
     ...checkFilters(config),
+    ...configuredRoleWarnings(config.roles),
     ...checkSecrets(config),
     ...checkPostgresUrls(config),
   ]

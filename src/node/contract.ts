@@ -7,6 +7,7 @@ import type { NodeId } from '../model/ids.ts'
 import type { AcceptedConnection, MqttParts, RedirectControl, SocketHandoff } from '../mqtt/index.ts'
 import type { CertificatesInUse } from '../mqtt/listener/certificate-reloader.ts'
 import type { ReloadResult } from '../services/config/routes.ts'
+import type { UserAdmin } from '../services/users/user-admin.ts'
 import type { LeveledLogger } from '../telemetry/logging.ts'
 import type { SettingsSource } from '../tenant/index.ts'
 import type { DefinitionBarriers } from './pending-definitions.ts'
@@ -82,6 +83,7 @@ export interface RunningNode {
   /** All metric sources of this node, as served by /metrics. */
   metrics: MetricSource[]
   messagePath: MessagePath
+  users: Pick<UserAdmin, 'create'>
   /**
    * Resolves when the cluster has accepted this node, or has not decided within a few seconds. Until then the node may
    * still be rejected, so it must not be announced as ready.

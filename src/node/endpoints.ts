@@ -10,6 +10,7 @@ import { startDoctor } from '../services/doctor/wiring.ts'
 import { wireRoutes } from '../services/operations.ts'
 import { startMonitor } from '../services/overview/wiring.ts'
 import { Tokens } from '../services/users/tokens.ts'
+import { openUsers } from '../services/users/wiring.ts'
 import type { BrokerNode, EndpointsPort } from './broker-node.ts'
 import type { CertificateMonitor } from './certificates/monitor.ts'
 import { waitForAdmission } from './cluster-admission.ts'
@@ -68,6 +69,7 @@ export class Endpoints implements EndpointsPort<ServedNode> {
       health: admin.health,
       metrics,
       messagePath: { ...services.parts, settings: plugins.settings, clock },
+      users: openUsers(node).users,
       admitted: () => this.#admitted(),
       left: cluster.left,
       worker: isWorker ? workerControl({ ...node, ...admin, mqtt: node.mqtt!, usage }) : null,

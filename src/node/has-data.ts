@@ -4,15 +4,16 @@ import { CONNECTORS_SECTION, decodeRecord } from '../connectors/manager/records.
 import { isDeclared } from '../kv/catalog/kind.ts'
 import { DamageError } from '../kv/engine/damage.ts'
 import type { Bounds, Engine, Family } from '../kv/engine/engine.ts'
-import { readRecord, settingBounds } from '../kv/meta/schema.ts'
+import { readRecord, settingBounds, settingKey } from '../kv/meta/schema.ts'
 import { engineReader } from '../kv/range/boundary.ts'
 import { ACCESS_TABLES } from '../kv/records/index.ts'
-import { readNumber, recordBounds, recordKey } from '../kv/records/schema.ts'
+import { decodeRecordKey, readNumber, recordBounds, recordKey } from '../kv/records/schema.ts'
 import type { StoredKeySpace, StoredSection } from '../services/descriptor.ts'
 import { SERVICES } from '../services/index.ts'
 import { COMMON_SECTION, TENANT_SECTION } from '../services/tenants/records.ts'
 import { STATE_SECTION } from '../services/tenants/state-records.ts'
 import { TRAFFIC_SECTION } from '../services/traffic/records.ts'
+import { DECLARED_ROLES_SECTION, keyOfRole } from '../services/users/configured-roles.ts'
 
 /** The sections with user data that belong to no registered service. */
 const SECTIONS: readonly StoredSection[] = [
@@ -55,10 +56,17 @@ export function hasFirstUser(engine: Engine): boolean {
 
 function hasRecords(engine: Engine): boolean {
   const meta = engineReader(engine, 'cluster')
-  // The first user and its role have the version of the marker until they are changed.
+  // The first user and its roles have the version of the marker until they are changed.
   const configured = readNumber(meta, recordKey(FIRST_USER_MARKER))
+  const isInFile = (key: Uint8Array) =>
+    meta.get(settingKey(DECLARED_ROLES_SECTION, keyOfRole(decodeRecordKey(key)))) !== undefined
   return ACCESS_TABLES.some(([table]) =>
-    hasAny(engine, 'cluster', recordBounds(table), (key) => readNumber(meta, key) !== configured),
+    hasAny(
+      engine,
+      'cluster',
+      recordBounds(table),
+      (key) => readNumber(meta, key) !== configured && !(table === 'roles' && isInFile(key)),
+    ),
   )
 }
 

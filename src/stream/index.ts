@@ -1,7 +1,7 @@
 export type { MetadataRanges, StreamCatalog } from './catalog/index.ts'
 export type { StreamMeter } from './catalog/meter.ts'
 export type { StreamRecorder } from './catalog/recorder.ts'
-export { STREAMS_SECTION } from './catalog/records.ts'
+export { STREAM_KIND, STREAMS_SECTION } from './catalog/records.ts'
 export type * from './contract.ts'
 export {
   checkedStreamDefinition,

@@ -69,9 +69,9 @@ export async function startBroker(options: BrokerOptions = {}): Promise<TestBrok
 }
 
 /** Starts a node in this process with the listeners and the data directory of a configuration file. */
-export function startFromFile(file: string): Promise<Started> {
+export function startFromFile(file: string, environment: Record<string, string> = {}): Promise<Started> {
   const settings = FREE_PORTS.filter((setting) => !setting.startsWith('mqtt.'))
-  return startInside(settings, {}, file)
+  return startInside(settings, {}, file, environment)
 }
 
 interface Started {
@@ -84,11 +84,14 @@ async function startInside(
   settings: readonly string[],
   options: BrokerOptions,
   file: string | null = null,
+  environment: Record<string, string> = {},
 ): Promise<Started> {
   const { log = silentLogger, clock = systemClock } = options
   // Report one core, so that the defaults do not depend on the machine's cores.
   const machine = { hostName: 'test', memoryBytes: totalmem(), cores: 1 }
-  const { config } = loadConfig({ file, settings, environment: {}, machine })
+  const load = () => loadConfig({ file, settings, environment, machine })
+  const initial = load()
+  const { config } = initial
   const directory = openDataDirectory(config.node.data)
   const context = {
     log: { ...log, level: 'info' },
@@ -96,6 +99,7 @@ async function startInside(
     dataPath: directory.path,
     version: 'test',
     clock,
+    ...(file !== null && { configSource: { initial, load } }),
   }
   const node = await startNode(config, context)
   // A founder refuses publishes, and all its feature gates are closed, until it has written its cluster's metadata.

@@ -6,6 +6,8 @@ import type { Logger } from '../../base/logging.ts'
 import { sleep, systemClock } from '../../base/time/clock.ts'
 import { generatesToken } from '../../config/authentication-keys.ts'
 import type { Config } from '../../config/index.ts'
+import { DEFAULT_TENANT } from '../../model/ids.ts'
+import type { UserInput } from '../../services/users/user-input.ts'
 import { createLogger } from '../../telemetry/logging.ts'
 import type { ListenerInfo, RunningNode } from '../contract.ts'
 import { type DataDirectory, openDataDirectory } from '../data-dir/data-dir.ts'
@@ -63,7 +65,9 @@ export async function startEmbedded(config: BrokerConfig = {}): Promise<Broker> 
     throw failure ?? error
   })
   const messages = new EmbeddedMessages(node.messagePath, loaded.config.mqtt.limits.packetBytesMax, log)
+  let isStopping = false
   const { stop, closed } = stopperOf(loaded.config, log, () => {
+    isStopping = true
     messages.close()
     return node.stop().finally(() => {
       messages.rejectPending()
@@ -89,6 +93,14 @@ export async function startEmbedded(config: BrokerConfig = {}): Promise<Broker> 
     apiToken: generatesToken(loaded.config) ? readGeneratedToken(path) : null,
     publish: (topic, payload, options) => messages.publish(topic, payload, options),
     subscribe: (filter, handler, options) => messages.subscribe(filter, handler, options),
+    async addUser(name, { tenant = DEFAULT_TENANT, ...user } = {}) {
+      const stopped = () =>
+        Promise.reject(new BrokerError('UNAVAILABLE', `Cannot add the user "${name}": the broker has stopped`))
+      // The timers of a stopped broker never fire, so its write might never end.
+      await (isStopping
+        ? stopped()
+        : Promise.race([node.users.create(tenant, { ...user, name } as UserInput), closed.then(stopped)]))
+    },
     stop,
     closed: closed.then((error) => failure ?? error),
   }

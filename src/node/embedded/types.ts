@@ -43,6 +43,8 @@ export interface Broker {
     handler: (message: ReceivedMessage) => unknown,
     options?: SubscribeOptions,
   ): Promise<() => void>
+  /** Stores a user for `plugins.auth: 'builtin'`, and resolves when it can log in. Rejects if the user exists. */
+  addUser(name: string, options?: UserOptions): Promise<void>
   /** Disconnects the clients and releases every port, timer, thread and file. It may be called more than once. */
   stop(): Promise<void>
   /**
@@ -68,6 +70,17 @@ export interface PublishOptions extends MessageProperties {
   /** The message's expiry interval in seconds. By default, the message never expires. */
   expirySeconds?: number
   /** The tenant to publish in. Defaults to the tenant named `default`. */
+  tenant?: string
+}
+
+export interface UserOptions {
+  /** Without it, the user can log in only with a certificate. */
+  password?: string
+  /** The names of existing roles, in the order in which their rules are checked. Defaults to the role `default`. */
+  roles?: readonly string[]
+  /** The only client id that the user may connect with. By default, it may use any. */
+  clientId?: string
+  /** The user's tenant. Defaults to the tenant named `default`. */
   tenant?: string
 }
 

@@ -81,6 +81,10 @@ export class NodeSupervisor implements RunningNode, Restarts {
     return this.#run.messagePath
   }
 
+  get users(): RunningNode['users'] {
+    return this.#run.users
+  }
+
   get worker(): RunningNode['worker'] {
     return this.#run.worker
   }

@@ -2,6 +2,7 @@ import type { LoadedConfig } from '../../config/index.ts'
 import type { NodeAudit } from '../../services/audit/wiring.ts'
 import type { ServiceConfiguration } from '../../services/descriptor.ts'
 import { startDefaultLifting, startPrefixCheck } from '../../services/tenants/wiring.ts'
+import { openConfiguredRoles } from '../../services/users/wiring.ts'
 import { CONFIGURED_MS_MAX, PendingDefinitions } from '../pending-definitions.ts'
 import { reportOf } from '../settings/report.ts'
 import type { StoredSettings } from '../settings/stored-settings.ts'
@@ -24,7 +25,10 @@ export async function applyConfiguration(
   settings: StoredSettings,
 ): Promise<FollowedConfiguration> {
   const { config, context, services, ranges, workers, clock, stops } = node
-  const configurations = [connectors, ...services.running].flatMap(({ configuration }) => configuration ?? [])
+  const configurations = [
+    ...[connectors, ...services.running].flatMap(({ configuration }) => configuration ?? []),
+    openConfiguredRoles(node),
+  ]
   const pending = new PendingDefinitions({
     configurations,
     local: ranges.meta,

@@ -6,6 +6,7 @@ import type { ConnectorControl } from '../../connectors/contract.ts'
 import { version } from '../../node/version.ts'
 import type { NodeParts } from '../../node/wiring/parts.ts'
 import { NODES_MS_MAX, RULES_SERVICE } from '../rules/rpc-service.ts'
+import { keyOfRole } from '../users/configured-roles.ts'
 import { backupFormat } from './all-stages.ts'
 import { BackupExport } from './export.ts'
 import { BackupFreshness } from './freshness.ts'
@@ -49,7 +50,10 @@ export function wireRestore(node: NodeParts & { connectors: { control: Connector
       retain: retain.restorer,
       settings: node.plugins.settings,
       timeline: node.ranges.timeline,
-      firstUserKeys: parts.firstUser === undefined ? [] : firstUserKeys(parts.firstUser),
+      // A role that the file also defines stays, whatever the backup has.
+      firstUserKeys: (parts.firstUser === undefined ? [] : firstUserKeys(parts.firstUser)).filter(
+        (key) => key.table === 'users' || !node.config.roles.some((role) => keyOfRole(role) === keyOfRole(key)),
+      ),
       routes,
       connectors: node.connectors.control,
     },

@@ -41,11 +41,22 @@ const APPLIED = object({
   changes: strings('The first 100 values, each with what was in force and what the files have.'),
 })
 
+const EXPORTED = object({
+  yaml: field('string', 'A configuration file with the tenant settings, roles, rules, streams, groups and connectors.'),
+  variables: strings('The environment variables that stand for secrets in it.'),
+  warnings: strings('What the file cannot express.'),
+})
+
+export type ExportedConfig = Static<typeof EXPORTED>
 export type ApplyResult = Static<typeof APPLIED>
 export type RunningConfig = Static<typeof RUNNING>
 export type ReloadResult = Static<typeof RELOADED>
 
-export function configRoutes(configuration: NodeConfiguration, applyAgreed: (dryRun: boolean) => Promise<ApplyResult>) {
+export function configRoutes(
+  configuration: NodeConfiguration,
+  applyAgreed: (dryRun: boolean) => Promise<ApplyResult>,
+  exportConfig: (tenant: string | undefined) => Promise<ExportedConfig>,
+) {
   return [
     route('GET /config', {
       role: 'admin',
@@ -53,6 +64,15 @@ export function configRoutes(configuration: NodeConfiguration, applyAgreed: (dry
       summary: 'Show the configuration that this node uses, with secrets masked.',
       result: RUNNING,
       handle: () => configuration.describe(),
+    }),
+    route('GET /config/export', {
+      role: 'admin',
+      tag: 'cluster',
+      summary:
+        'Export the definitions that the cluster stores as a configuration file, with references in place of secrets.',
+      query: { tenant: field('string', 'Export only this tenant, and the settings for all tenants.') },
+      result: EXPORTED,
+      handle: ({ query }) => exportConfig(query.tenant),
     }),
     route('POST /config/apply', {
       role: 'admin',

@@ -38,6 +38,8 @@ export interface UserServices {
     clientId: string,
     query: Pick<AccessQuery, 'action' | 'topic'>,
   ): string[]
+  /** Whether a node's configuration file defines the role. */
+  isDeclared(role: { tenant: string; name: string }): boolean
   /** Whether the feature gate `capped-limits` is open. */
   storesCappedLimits(): boolean
 }
@@ -244,6 +246,13 @@ function bulkRoutes(services: UserServices) {
 
 function roleRoutes(services: UserServices) {
   const { roles } = services
+  const editable = ({ tenant, name }: { tenant: string; name: string }) => {
+    if (!services.isDeclared({ tenant, name })) return { tenant, name }
+    throw new BrokerError(
+      'CONFLICT',
+      `Role "${name}" is defined in a node's configuration file: change or remove it there, and reload`,
+    )
+  }
   return [
     route('GET /tenants/{tenant}/roles', {
       role: 'read',
@@ -266,8 +275,7 @@ function roleRoutes(services: UserServices) {
       summary: 'Create a role, or replace its rules, its limits or both. This also affects connected clients.',
       body: object(optional({ rules: schemas.RULES, limits: schemas.NEW_LIMITS })),
       result: schemas.ROLE,
-      handle: ({ params, body, caller }) =>
-        roles.set({ ...body, tenant: params.tenant, name: params.name }, ceilingOf(services, caller)),
+      handle: ({ params, body, caller }) => roles.set({ ...body, ...editable(params) }, ceilingOf(services, caller)),
     }),
     route('DELETE /tenants/{tenant}/roles/{name}', {
       role: 'admin',
@@ -280,10 +288,11 @@ function roleRoutes(services: UserServices) {
         }),
       },
       result: schemas.DELETED,
-      handle: ({ params, query, checkpoint }) =>
-        roles
-          .delete(params.tenant, params.name, query.force === true, checkpoint)
-          .then(() => ({ deleted: params.name })),
+      handle: async ({ params, query, checkpoint }) => {
+        const { tenant, name } = editable(params)
+        await roles.delete(tenant, name, query.force === true, checkpoint)
+        return { deleted: name }
+      },
     }),
   ]
 }

@@ -103,7 +103,8 @@ export const USERS = object({
 const IMPORTED_FIELDS = {
   created: field('integer'),
   updated: field('integer'),
-  skipped: field('integer', 'Number of users that already existed and were left unchanged.'),
+  unchanged: field('integer', 'Number of users that an update would not change.'),
+  skipped: field('integer', 'Number of users that already existed, with `onConflict=skip`.'),
   secrets: Type.Optional(
     list(
       object({

@@ -13,7 +13,7 @@ import {
 import type { DeviceSecret } from '../../auth/device-secrets.ts'
 import { InterruptedImport } from '../../auth/device-secrets.ts'
 import { generateSecret } from '../../auth/generated-secret.ts'
-import { hashPassword } from '../../auth/password.ts'
+import { hashPassword, isHashOf } from '../../auth/password.ts'
 import type { PasswordChecker } from '../../auth/passwords/checker.ts'
 import { WorkPool } from '../../auth/work-pool.ts'
 import { BrokerError } from '../../base/errors.ts'
@@ -225,7 +225,7 @@ export class UserAdmin {
     const { checkpoint = yieldToEventLoop, ceiling, onConflict, generate } = options
     inputs.forEach(requestCounter(onConflict, generate))
     await this.#validate(tenant, inputs, true, { checkpoint, ceiling })
-    const counts = { created: 0, updated: 0, skipped: 0 }
+    const counts = { created: 0, updated: 0, unchanged: 0, skipped: 0 }
     const secrets = new Map<string, DeviceSecret>()
     try {
       await this.#writeAll(tenant, inputs, options, { counts, secrets })
@@ -256,10 +256,22 @@ export class UserAdmin {
       let pending: UserInput[] = []
       for (const input of batch) {
         // The write reads the user too, so it is read here only for a dry run, or to avoid a slow hash.
-        const exists = (options.dryRun || input.password !== undefined) && this.#find(tenant, input.name) !== null
-        if (exists && options.onConflict === 'skip') counts.skipped++
-        else if (options.dryRun) counts[exists ? 'updated' : 'created']++
-        else pending.push(await this.#hashed(tenant, input, checkpoint))
+        const stored = options.dryRun || input.password !== undefined ? this.#find(tenant, input.name)?.user : undefined
+        if (stored && options.onConflict === 'skip') {
+          counts.skipped++
+          continue
+        }
+        const kept = stored && (await this.#keepingHash(input, stored, checkpoint))
+        if (!options.dryRun) pending.push(kept ?? (await this.#hashed(tenant, input, checkpoint)))
+        else if (!stored) counts.created++
+        else {
+          const keepsPassword = kept && !(options.generate && getsSecret(input, true, options.onConflict))
+          counts[
+            keepsPassword && isSameUser(this.#merge(tenant, kept, stored, options.ceiling), stored)
+              ? 'unchanged'
+              : 'updated'
+          ]++
+        }
       }
       const contended = () => beingChanged(pending[0]!.name)
       await compareAndSet(ATTEMPTS_MAX, contended, async () => {
@@ -307,6 +319,11 @@ export class UserAdmin {
           const username = loginOf(tenant, user.name, this.tenantFromUser)
           secrets.set(user.name, { username, password, clientId: user.clientId, passwordHash })
           user.passwordHash = passwordHash
+        }
+        if (stored !== null && isSameUser(user, stored.user)) {
+          counts.unchanged++
+          this.#addVerifier(tenant, input)
+          continue
         }
         const write = encodeUser(user)
         needsDefault ||= hasDefaultRole(user)
@@ -393,6 +410,19 @@ export class UserAdmin {
     return { ...input, passwordHash }
   }
 
+  /** Returns the input without a new hash, or null if its password is not the stored one. */
+  async #keepingHash(
+    input: UserInput,
+    { tenant, passwordHash }: User,
+    checkpoint: Checkpoint,
+  ): Promise<UserInput | null> {
+    const { password } = input
+    if (password === undefined) return input
+    const isSame = await this.#hashes.run(tenant, () => isHashOf(passwordHash, password))
+    await checkpoint()
+    return isSame ? { ...input, passwordHash } : null
+  }
+
   /** Must follow the write of the user, because a verifier is stored only for the user's current hash. */
   #addVerifier(tenant: string, { name: user, password, passwordHash }: UserInput): void {
     if (password === undefined) return
@@ -432,6 +462,10 @@ export class UserAdmin {
 function* batchesOf(inputs: readonly UserInput[]): Generator<readonly UserInput[]> {
   const { batchMax } = RECORD_LIMITS
   for (let start = 0; start < inputs.length; start += batchMax) yield inputs.slice(start, start + batchMax)
+}
+
+function isSameUser(user: User, stored: User): boolean {
+  return Buffer.compare(encodeUser(user).value, encodeUser(stored).value) === 0
 }
 
 function limitedOf(input: UserInput, stored: User | null, ceiling: Ceiling | undefined): Limited {

@@ -64,6 +64,7 @@ test('changing the cluster, connectors or tenant settings requires the role admi
     ...[
       'put /limits',
       'get /config',
+      'get /config/export',
       'get /doctor/bundle',
       'post /config/apply',
       'post /config/reload',

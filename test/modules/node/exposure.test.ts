@@ -235,14 +235,15 @@ test('after init, a gRPC call from another host needs TLS, and nodes still use t
 test.each([
   ['', [/^mqtt\.listeners\.ws: .* web pages .*\.origins$/]],
   ['mqtt.listeners.ws.origins=*', []],
-  ['plugins.auth=builtin', [/^api: requires a token.*api-token/, /^cluster: .*cluster\.secret/]],
-  ['plugins.auth=builtin api.insecure=true', []],
+  ['plugins.auth=builtin', [/^api: requires a token.*api-token/, /^cluster: .*cluster\.secret/, /^roles: /]],
+  ['plugins.auth=builtin api.insecure=true', [/^roles: /]],
+  ['plugins.auth=builtin api.insecure=true roles.0.name=default', []],
   [
     'plugins.auth=file plugins.authFile.path=u plugins.authFile.guests=anonymous api.token=t',
     [/^mqtt\.listeners\.ws: /],
   ],
-  ['plugins.auth=builtin api.token=t api.tls.cert=c api.tls.key=k', [/^rpc: .* needs TLS/]],
-  ['plugins.auth=builtin api.token=t api.tls.cert=c api.tls.key=k rpc.encryption=off', []],
+  ['plugins.auth=builtin api.token=t api.tls.cert=c api.tls.key=k', [/^rpc: .* needs TLS/, /^roles: /]],
+  ['plugins.auth=builtin api.token=t api.tls.cert=c api.tls.key=k rpc.encryption=off', [/^roles: /]],
   ['mqtt.listeners.ws.type=http', [/^mqtt\.listeners\.ws: .*Host header/]],
   [
     'plugins.auth=postgres plugins.authPostgres.url=postgres://u@127.0.0.1/d plugins.authPostgres.loginQuery=SELECT($1) api.token=t',

@@ -124,7 +124,7 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
       {preview.data && (
         <Notice title="The file is valid.">
           {formatCount(preview.data.created)} to create, {formatCount(preview.data.updated)} to update,{' '}
-          {formatCount(preview.data.skipped)} to skip.
+          {formatCount(preview.data.skipped + preview.data.unchanged)} to skip.
         </Notice>
       )}
       {preview.data?.warnings?.map((warning) => (

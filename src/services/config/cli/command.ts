@@ -7,6 +7,7 @@ import { EXIT } from '../../../cli/exit.ts'
 import { inspectFlags, launchOf, loadFlags } from '../../../cli/load-config.ts'
 import { type ShowFlags, show } from '../../../cli/output.ts'
 import { printFailure, printWarnings } from '../../../cli/report-error.ts'
+import { formatJson } from '../../../cli/table.ts'
 import { topCommand } from '../../../cli/top-commands.ts'
 import { findAccessNotes } from '../../../config/access-notes.ts'
 import { exampleFile, jsonSchema, printConfig } from '../../../config/index.ts'
@@ -16,7 +17,7 @@ type ReloadResult = Result<'POST /config/reload'>
 
 export function addConfig(program: Command, finish: Finish) {
   const config = topCommand(program, 'config', 'Configuration and help', 10)
-    .description('Print, check, reload or generate a configuration.')
+    .description('Print, check, reload, export or generate a configuration.')
     .addHelpText('after', examples('flockmq config print', 'flockmq config check -c my.yml'))
   withNode(config.command('print'))
     .description('Print the effective configuration with the source of each value. Secrets are masked.')
@@ -44,6 +45,14 @@ export function addConfig(program: Command, finish: Finish) {
     .option('--json', 'print JSON')
     .addHelpText('after', examples('flockmq config apply --dry-run', 'flockmq config apply'))
   applyCommand.action(async (flags) => finish(await configApply(flags)))
+  withNode(config.command('export'))
+    .description(
+      "Print the cluster's tenant settings, roles, rules, streams, groups and connectors as a configuration file, with references in place of secrets.",
+    )
+    .option('--tenant <name>', 'export only this tenant, and the settings for all tenants')
+    .option('--json', 'print JSON')
+    .addHelpText('after', examples('flockmq config export > definitions.yml'))
+    .action(async (flags) => finish(await configExport(flags)))
   const checkCommand = withConfig(config.command('check'))
     .description('Validate the configuration and the files that it refers to, without starting a node.')
     .option(
@@ -110,6 +119,17 @@ async function configApply(flags: FlagsOf<typeof addConfig, 'apply'>): Promise<n
       : 'The nodes now apply the values of the files: check the result with `flockmq status`'
     return [...changes, outcome].map((line) => `${line}\n`).join('')
   })
+}
+
+async function configExport(flags: ShowFlags & { tenant?: string }): Promise<number> {
+  const result = await apiRequest(flags, 'GET /config/export', {
+    query: { tenant: flags.tenant },
+    to: 'export the configuration',
+  })
+  if (!flags.json) printWarnings(result.warnings)
+  // Escaping for a terminal would change the file's values.
+  process.stdout.write(flags.json ? formatJson(result, 2) : result.yaml)
+  return EXIT.ok
 }
 
 async function printRunningConfig(flags: ShowFlags): Promise<number> {

@@ -9,6 +9,7 @@ import type { NodeParts } from '../../../node/wiring/parts.ts'
 import { TenantOwners } from '../../backup/restore/owners.ts'
 import { restoreTenantsRoute } from '../../backup/restore/routes.ts'
 import { SERVICES } from '../../index.ts'
+import { declaredRoles } from '../../users/configured-roles.ts'
 import { StateAdmin } from '../state-admin.ts'
 import { countConnections } from '../tenant-list.ts'
 import { NoticeAcknowledger } from './acknowledger.ts'
@@ -37,7 +38,10 @@ export function startTenantDeletion(parts: NodeParts): TenantDeletion {
   const data = [
     definitionData(meta, CATALOGS),
     ...serviceData(parts),
-    recordData(records),
+    {
+      ...recordData(records),
+      configured: (tenant: TenantId) => declaredRoles(meta.state, tenant).map((name) => `the role "${name}"`),
+    },
     settingsData(meta, configuredHere),
   ]
   const work = new TenantWork()

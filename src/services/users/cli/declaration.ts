@@ -89,6 +89,7 @@ export function declareUsers(program: Command) {
       )
       .option(...EXACT_NAMES)
       .option(...IGNORE_UNKNOWN)
+      .option('--prune', "delete the users that the file lacks, in each tenant of the file's users")
       .option('--dry-run', 'validate and count, but change nothing'),
     export: add('export', 'flockmq users export users.csv --tenant acme')
       .description("Export a tenant's users with their password hashes.")

@@ -1,4 +1,5 @@
-import { hashPassword } from '../../../auth/password.ts'
+import { generateSecret } from '../../../auth/generated-secret.ts'
+import { hashPassword, isHashOf } from '../../../auth/password.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import { apiRequestTo } from '../../../cli/api-client.ts'
 import { afterOutput, CommandError, EXIT } from '../../../cli/exit.ts'
@@ -8,6 +9,7 @@ import { printFailure } from '../../../cli/report-error.ts'
 import { type Target, targetOf } from '../../../cli/target.ts'
 import { formatWarnings } from '../../../cli/typed-names.ts'
 import { RECORD_LIMITS } from '../../../kv/records/limits.ts'
+import { markStray } from '../../../model/stray-characters.ts'
 import { withWarnings } from '../../typing-warnings.ts'
 import type { Chunks } from '../files/lines.ts'
 import { readUsers } from '../files/read.ts'
@@ -20,12 +22,15 @@ import { warnOfLoginObstacles } from './login-obstacles.ts'
 import { readsTenantFromUser, warnOfMissingRole } from './logins.ts'
 import { SecretIssuer } from './secret-issuer.ts'
 import { SecretsFile } from './secrets-file.ts'
+import { deleteUsers, storedUsers, type UserName } from './stored-users.ts'
 
 /** The flags, with what the review of a file needs to know. */
 type ImportFlags = Omit<Flags<'import'>, 'generate'> & Pick<ReviewOptions, 'generate' | 'tenantFromUser'>
 
 /** A batch is sent once it has this many plaintext passwords, so that progress stays visible while they are hashed. */
 const BATCH_PASSWORDS = 32
+/** Maximum deleted users that the text output names. */
+const DELETED_SHOWN_MAX = 100
 
 /**
  * Imports users from a file. The whole file is validated first. It is then read again and sent to the broker in
@@ -40,7 +45,7 @@ export async function importUsers(file: string, given: Flags<'import'>): Promise
   const flags = { ...given, generate: secrets !== null, tenantFromUser: await readsTenantFromUser(given) }
   const review = new ImportReview(flags.tenant, flags)
   const progress = new Progress()
-  const counts: ImportCounts = { created: 0, updated: 0, skipped: 0 }
+  const counts: ImportCounts = { created: 0, updated: 0, unchanged: 0, skipped: 0 }
   const tenants = new Set<string>()
   const warnedTenants = new Set<string>()
   const advice = (): string | null => (flags.dryRun ? null : adviceOnStop(sumOf(counts), secrets))
@@ -58,17 +63,18 @@ export async function importUsers(file: string, given: Flags<'import'>): Promise
   process.once('SIGINT', onInterrupt)
   try {
     const open = await openTwice(file)
-    const total = await validate(open(), target, flags, review, progress)
+    const { total, withPasswords } = await validate(open(), target, flags, review, progress)
     const warnings = review.finish()
+    const hashes = await storedHashes(target, withPasswords)
     if (!flags.dryRun) secrets?.open()
     if (secrets?.count) warnings.push(`${secrets.count} of the secrets are from an interrupted import`)
     const issuer = secrets && new SecretIssuer(target, secrets, flags)
     for await (const { tenant, users } of batchesOf(open(), flags)) {
       tenants.add(tenant)
-      const hashed = await Promise.all(users.map((user) => withHash(user, flags)))
+      const hashed = await Promise.all(users.map((user) => withHash(user, hashes.get(`${tenant}/${user.name}`), flags)))
       const createdBefore = counts.created
       for (const done of issuer ? await issuer.import(tenant, hashed) : [await send(target, tenant, hashed, flags)]) {
-        for (const key of ['created', 'updated', 'skipped'] as const) counts[key] += done[key]
+        for (const key of ['created', 'updated', 'unchanged', 'skipped'] as const) counts[key] += done[key] ?? 0
       }
       if (counts.created > createdBefore && !warnedTenants.has(tenant) && users.some(({ roles }) => !roles?.length)) {
         warnedTenants.add(tenant)
@@ -77,9 +83,14 @@ export async function importUsers(file: string, given: Flags<'import'>): Promise
       progress.update(() => `Sent ${sumOf(counts)} of ${total} users`)
     }
     warnings.push(...(secrets?.complete() ?? []))
+    const deleted = flags.prune ? await prune(target, tenants, review, flags, progress) : undefined
     progress.end()
-    const result = withWarnings({ ...counts, ...issuer?.result() }, warnings)
-    show(flags, result, () => formatCounts(counts, flags) + (issuer?.summary() ?? '') + formatWarnings(warnings))
+    const result = withWarnings({ ...counts, ...(deleted && { deleted }), ...issuer?.result() }, warnings)
+    show(
+      flags,
+      result,
+      () => formatCounts(counts, deleted, flags) + (issuer?.summary() ?? '') + formatWarnings(warnings),
+    )
     if (result.generated) await warnOfLoginObstacles(target, [...tenants])
     return result.unconfirmed === undefined ? EXIT.ok : EXIT.failed
   } catch (cause) {
@@ -108,7 +119,7 @@ async function send(
 
 /**
  * Validates every row of a file of users to import, and checks that the roles named in it exist. Returns the number of
- * users.
+ * users, and by tenant those whose plaintext password may replace a stored one.
  */
 async function validate(
   chunks: Chunks,
@@ -116,12 +127,15 @@ async function validate(
   flags: ImportFlags,
   review: ImportReview,
   progress: Progress,
-): Promise<number> {
+): Promise<{ total: number; withPasswords: Map<string, Set<string>> }> {
   const roles = new Set<string>()
+  const withPasswords = new Map<string, Set<string>>()
   let total = 0
   for await (const rows of readUsers(chunks, flags)) {
     for (const row of rows) {
-      const { tenant } = review.add(row)
+      const { tenant, user } = review.add(row)
+      if (user.password !== undefined && flags.onConflict !== 'skip')
+        withPasswords.set(tenant, (withPasswords.get(tenant) ?? new Set<string>()).add(user.name))
       if (flags.generate && !flags.tenantFromUser && tenant !== flags.tenant) {
         const problem = 'with plugins.tenantFromUser: false, the file of secrets cannot name a tenant'
         throw new BrokerError(
@@ -146,7 +160,30 @@ async function validate(
     total += rows.length
     progress.update(() => `Validated ${total} users`)
   }
-  return total
+  return { total, withPasswords }
+}
+
+/** Returns the stored hashes of these users, by `TENANT/NAME`. */
+async function storedHashes(target: Target, names: Map<string, Set<string>>): Promise<Map<string, string>> {
+  const hashes = new Map<string, string>()
+  for await (const { tenant, name, passwordHash } of storedUsers(target, names.keys()))
+    if (passwordHash && names.get(tenant)!.has(name)) hashes.set(`${tenant}/${name}`, passwordHash)
+  return hashes
+}
+
+/** Deletes the users that the file lacks, unless this is a dry run. Returns them as `TENANT/NAME`. */
+async function prune(
+  target: Target,
+  tenants: Iterable<string>,
+  review: ImportReview,
+  { dryRun }: ImportFlags,
+  progress: Progress,
+): Promise<string[]> {
+  const absent: UserName[] = []
+  for await (const { tenant, name } of storedUsers(target, tenants))
+    if (!review.has(tenant, name)) absent.push({ tenant, name })
+  if (!dryRun) await deleteUsers(target, absent, progress)
+  return absent.map(({ tenant, name }) => `${tenant}/${name}`)
 }
 
 /** Groups consecutive users of one tenant into batches that fit a request. */
@@ -171,10 +208,15 @@ async function* batchesOf(chunks: Chunks, flags: ImportFlags): AsyncGenerator<{ 
   if (batch.users.length > 0) yield batch
 }
 
-async function withHash({ password, ...user }: UserInput, { dryRun }: ImportFlags): Promise<UserInput> {
+async function withHash(
+  { password, ...user }: UserInput,
+  storedHash: string | undefined,
+  { dryRun }: ImportFlags,
+): Promise<UserInput> {
   if (password === undefined) return user
-  // A dry run skips the slow hash. Null still shows that the user needs no generated secret.
-  return { ...user, passwordHash: dryRun ? null : await hashPassword(password) }
+  if (await isHashOf(storedHash, password)) return { ...user, passwordHash: storedHash! }
+  // A dry run skips the slow hash. Any new one shows that the user changes, and needs no generated secret.
+  return { ...user, passwordHash: dryRun ? generateSecret().passwordHash : await hashPassword(password) }
 }
 
 /** Returns how to continue an import that has stopped, or null if it had not begun. */
@@ -184,12 +226,25 @@ function adviceOnStop(sent: number, secrets: SecretsFile | null): string | null 
   return `The import stopped after ${sent} users. Run the same command again to finish it.${keep}`
 }
 
-function formatCounts({ created, updated, skipped }: ImportCounts, { dryRun, generate }: ImportFlags): string {
+function formatCounts(
+  { created, updated, unchanged, skipped }: ImportCounts,
+  deleted: readonly string[] | undefined,
+  { dryRun, generate }: ImportFlags,
+): string {
   const advice = generate ? 'and keep their passwords' : '(change them with --on-conflict update)'
-  const hint = skipped === 0 ? '' : ` that already exist ${advice}`
-  return `${dryRun ? 'dry run, nothing was changed: ' : ''}${created} created, ${updated} updated, ${skipped} skipped${hint}\n`
+  const counts = [
+    `${created} created, ${updated} updated`,
+    ...(unchanged === 0 ? [] : [`${unchanged} unchanged`]),
+    ...(deleted === undefined ? [] : [`${deleted.length} deleted`]),
+    `${skipped} skipped${skipped === 0 ? '' : ` that already exist ${advice}`}`,
+  ]
+  const names = (deleted ?? [])
+    .slice(0, DELETED_SHOWN_MAX)
+    .map((name) => `${dryRun ? 'would delete' : 'deleted'} ${markStray(name)}\n`)
+  const more = (deleted?.length ?? 0) > names.length ? 'and more, which --json lists\n' : ''
+  return `${dryRun ? 'dry run, nothing was changed: ' : ''}${counts.join(', ')}\n${names.join('')}${more}`
 }
 
-function sumOf({ created, updated, skipped }: ImportCounts): number {
-  return created + updated + skipped
+function sumOf({ created, updated, unchanged, skipped }: ImportCounts): number {
+  return created + updated + unchanged + skipped
 }

@@ -1,6 +1,6 @@
 import type { Result } from '../../../api-client/client.ts'
 import type { RoleRule } from '../../../auth/builtin/records.ts'
-import { isEmqxAcl } from '../../../auth/emqx-acl.ts'
+import { parseRuleLine } from '../../../auth/builtin/rule-lines.ts'
 import { apiRequest } from '../../../cli/api-client.ts'
 import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
 import { examples, type TenantFlags, withTenant, withTenantTitle } from '../../../cli/common-options.ts'
@@ -9,7 +9,7 @@ import { show } from '../../../cli/output.ts'
 import { formatTable } from '../../../cli/table.ts'
 import { topCommand } from '../../../cli/top-commands.ts'
 import { EXACT, type ExactFlags, formatWarnings, refuseUnlessExact } from '../../../cli/typed-names.ts'
-import { findRefusedInPattern, markStray, quoteVisibly } from '../../../model/stray-characters.ts'
+import { findRefusedInPattern, markStray } from '../../../model/stray-characters.ts'
 import { formatLimitPairs } from '../../../tenant/user-limits.ts'
 import { roleWarnings } from '../../typing-warnings.ts'
 import { changedLimits, formatNext, LIMIT, withPaging } from './options.ts'
@@ -102,19 +102,10 @@ async function deleteRole(name: string, flags: TenantFlags & { yes?: boolean }):
   return show(flags, deleted, () => `deleted ${name}\n`)
 }
 
-/** Parses a rule. With `--exact`, only one space precedes the filter, so that a filter can begin with white space. */
 function parseRule(text: string, { exact }: ExactFlags): RoleRule {
-  const match = new RegExp(
-    `^\\s*(allow|deny)\\s+(publish|subscribe|both)${exact ? ' (.+)' : '\\s+(\\S.*)'}$`,
-    's',
-  ).exec(text)
-  if (match !== null) return { effect: match[1], action: match[2], topics: [match[3]] } as RoleRule
-  const form = "write allow or deny, then publish, subscribe or both, then a topic filter, as in 'allow publish a/#'"
-  const cause = isEmqxAcl(text) ? "it is in the syntax of EMQX's acl.conf; " : ''
-  throw new CommandError(
-    EXIT.usage,
-    `Invalid rule ${quoteVisibly(text.slice(0, 200))}: ${cause}${form}, with the quotes`,
-  )
+  const rule = parseRuleLine(text, exact)
+  if (typeof rule === 'string') throw new CommandError(EXIT.usage, `${rule}, with the quotes`)
+  return rule
 }
 
 function formatRoles(roles: readonly RoleInfo[]): string {

@@ -74,6 +74,10 @@ export class ImportReview {
     return { tenant, user }
   }
 
+  has(tenant: string, name: string): boolean {
+    return this.#keys.has(`${tenant}/${name}`)
+  }
+
   /** Returns the warnings about the file. Throws INVALID_ARGUMENT if it has no users. */
   finish(): string[] {
     if (this.#keys.size === 0) refuse('The file has no users: it is empty, or has only a header and comments')

@@ -1,6 +1,7 @@
 import { inspect } from 'node:util'
 import { expect, test, vi } from 'vitest'
 import { problemOfError } from '../../../../src/api/problems.ts'
+import { hashPasswordForMosquitto } from '../../../../src/auth/password.ts'
 import { BrokerError } from '../../../../src/base/errors.ts'
 import { ANONYMOUS } from '../../../../src/rpc/access/api-access.ts'
 import { storeEmptyDefault } from '../../../../src/services/users/default-role.ts'
@@ -38,16 +39,51 @@ test('an import spans batches, is repeatable, and updates only the fields that i
   await users.create('t', { name: 'u0', disabled: true })
   const inputs = Array.from({ length: 1_100 }, (_, index) => ({ name: `u${index}`, passwordHash: HASH }))
   await expect(users.import('t', [...inputs, { name: 'x', roles: ['typo'] }], SKIP)).rejects.toThrow('no role "typo"')
-  expect(await users.import('t', inputs, { ...SKIP, dryRun: true })).toEqual({ created: 1_099, updated: 0, skipped: 1 })
+  expect(await users.import('t', inputs, { ...SKIP, dryRun: true })).toEqual({
+    created: 1_099,
+    updated: 0,
+    unchanged: 0,
+    skipped: 1,
+  })
   expect(users.list('t', { limit: 1 }).total).toBe(1)
   const [first, second] = await Promise.all([users.import('t', inputs, SKIP), users.import('t', inputs, SKIP)])
   expect([first.created + second.created, first.skipped + second.skipped]).toEqual([1_099, 1_101])
-  expect(await users.import('t', inputs, { ...SKIP, onConflict: 'update' })).toMatchObject({ updated: 1_100 })
+  expect(await users.import('t', inputs, { ...SKIP, onConflict: 'update' })).toMatchObject({
+    updated: 1,
+    unchanged: 1_099,
+  })
   expect(users.show('t', 'u0')).toMatchObject({ disabled: true, hasPassword: true })
   let exported = 0
   for await (const page of users.export('t')) exported += page.length
   expect(exported).toBe(1_100)
 })
+
+test.each([true, false])(
+  'an import counts a plaintext password as unchanged if it is the stored one (dry run: %s)',
+  async (dryRun) => {
+    const { users } = setUp()
+    const passwordHash = await hashPasswordForMosquitto('same', 1)
+    await users.import(
+      't',
+      ['a', 'b', 'c'].map((name) => ({ name, passwordHash })),
+      SKIP,
+    )
+    const inputs = [
+      { name: 'a', password: 'same' },
+      { name: 'b', password: 'other' },
+      { name: 'c', password: 'same', disabled: true },
+    ]
+    expect(await users.import('t', inputs, { onConflict: 'update', dryRun })).toMatchObject({
+      updated: 2,
+      unchanged: 1,
+    })
+    expect(inputs.map(({ name }) => users.compare('t', { name, passwordHash }).hasSameHash)).toEqual([
+      true,
+      dryRun,
+      true,
+    ])
+  },
+)
 
 test('concurrent imports each return only the secrets that they stored', async () => {
   const { users } = setUp()
@@ -112,7 +148,12 @@ test('a tenant has a limit on users, which an import checks before it writes any
       'Cannot add 2 to the 2 users of tenant "t": the limit is 3 (api.usersPerTenantMax)',
     )
   }
-  expect(await users.import('t', named('a', 'b', 'c'), SKIP)).toEqual({ created: 1, updated: 0, skipped: 2 })
+  expect(await users.import('t', named('a', 'b', 'c'), SKIP)).toEqual({
+    created: 1,
+    updated: 0,
+    unchanged: 0,
+    skipped: 2,
+  })
   await expect(users.create('t', { name: 'd' })).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' })
   await users.update('t', { name: 'a', disabled: true })
   await users.create('other', { name: 'd' })

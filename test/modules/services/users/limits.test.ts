@@ -23,7 +23,14 @@ function setUp(publishesPerSecondMax: number) {
   }
   const users = new UserAdmin({ records, clock: new ManualClock(), active: true })
   const settings = { of: () => tenant.settings }
-  const services = { records, users, roles: new RoleAdmin(records), settings, storesCappedLimits: () => true }
+  const services = {
+    records,
+    users,
+    roles: new RoleAdmin(records),
+    settings,
+    isDeclared: () => false,
+    storesCappedLimits: () => true,
+  }
   const routes: readonly ApiRoute[] = userRoutes(services as never)
   const as =
     (scope: string | null) =>

@@ -134,7 +134,7 @@ test('a list gives secrets only to new users without a password, unless it rotat
     'list',
     'name,roles,client_id,password\nold,device,,\nnew,device,"=a,b",\nown,device,,pw\n',
   )
-  const counts = { created: 2, updated: 0, skipped: 1, generated: 1 }
+  const counts = { created: 2, updated: 0, unchanged: 0, skipped: 1, generated: 1 }
   expect(JSON.parse((await cli(...command(), '--dry-run', '--json'))[1])).toEqual(counts)
   expect(readdirSync(directory)).toEqual(['list.csv'])
   expect(JSON.parse((await cli(...command(), '--json'))[1])).toEqual({
@@ -224,7 +224,7 @@ test('the API returns a secret in one response, which is not cached or audited',
   const upload = 'POST /tenants/api/user-import?generate=true'
   expect((await call(`${upload}&dryRun=true`, namesOf(2))).json).toMatchObject({ created: 2, secrets: [] })
   const imported = await call(upload, namesOf(2))
-  expect((await call(`${upload}&onConflict=update`, namesOf(2))).json).toMatchObject({ updated: 2, secrets: [] })
+  expect((await call(`${upload}&onConflict=update`, namesOf(2))).json).toMatchObject({ unchanged: 2, secrets: [] })
   await expectStored('api', imported.json.secrets, 2)
   const users = [{ name: 'd0' }, { name: 'certificate', passwordHash: null }]
   const { secrets } = (await call('POST /tenants/api/user-batch?generate=true&onConflict=rotate', { users })).json
