@@ -21,7 +21,11 @@ export function wireDiagnostics(parts: ServingParts) {
     control: cluster.control,
     mqtt,
     names: cluster.names,
-    inbox: parts.inboxClient,
+    inbox: {
+      // Only the store's own head says which provider and roles an offline client has.
+      head: (key, msMax) => inbox.head(key, msMax),
+      groupQueue: (group, msMax) => parts.inboxClient.groupQueue(group, msMax),
+    },
     auth: plugins.auth,
     settings: plugins.settings,
     declared: inbox.declared,
