@@ -206,7 +206,7 @@ describe('the configuration check', () => {
     [{ auth: ['builtin', 'jwt'] }, {}, 'set exactly one of jwks'],
     [{ auth: ['builtin', 'none'] }, {}, 'none accepts every client'],
     [{ auth: ['builtin', 'builtin'] }, {}, 'builtin is listed twice'],
-    [{ auth: ['http', 'builtin'] }, {}, 'builtin cannot follow it'],
+    [{ auth: ['http', 'builtin'] }, { authHttp: { url: 'http://127.0.0.1:1' } }, 'builtin cannot follow it'],
     [{ auth: ['builtin', './auth.js'] }, {}, 'or a list of none, builtin'],
     [{ authFile: { path: 'users' } }, {}, 'needs mqtt.listeners.tcp.auth: file'],
     [{ authFile: { acl: 'acl' } }, { auth: 'file', authFile: { path: 'users' } }, 'tcp.authFile.path: is required'],
