@@ -117,15 +117,10 @@ export interface DeliveryHandler {
 }
 
 /**
- * ```
- * connecting <-> watching
- *     |------------'
- *     +-> open -> routing -> finished
- *     +-----------------------^
- * ```
+ *     connecting <-> watching -> open -> routing -> finished
  *
  * `watching` is `connecting`, but the socket is read during pauses. `routing` lasts from the close of the session until
- * the publishes that were read have left the queue.
+ * the publishes that were read have left the queue. A connection that closes without a session is `finished` immediately.
  */
 type State = 'connecting' | 'watching' | 'open' | 'routing' | 'finished'
 

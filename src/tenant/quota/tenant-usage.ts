@@ -166,9 +166,9 @@ export class TenantQuotaUsage {
     this.#held.add(who)
   }
 
-  /** Removes a disconnected client from the publishers that are paused until the tenant is within its quotas. Returns whether it was one. */
-  release(who: PausedPublisher): boolean {
-    return this.#held?.delete(who) === true
+  /** Removes a disconnected client from the publishers that are paused until the tenant is within its quotas. */
+  release(who: PausedPublisher): void {
+    this.#held?.delete(who)
   }
 
   /** Connections that wait may read ahead in a quarter of the memory quota, so that being slowed causes no refusals. */
