@@ -298,10 +298,10 @@ export interface PartitionQueue {
    */
   read(messagesMax: number, bytesMax: number): Promise<OutboundMessage[]>
   /**
-   * Returns the last message of the queue, or one shortly before it, without counting it as read. Returns null if the queue
-   * is empty, or has shrunk during the call.
+   * Returns the next stored messages without counting them as read, or none if there are none or the queue cannot be read now.
+   * @param afterId the id of a message that an earlier call returned, or null to begin with the oldest unacknowledged one
    */
-  peekNewest(): Promise<OutboundMessage | null>
+  peek(afterId: string | null): Promise<OutboundMessage[]>
   /** Acknowledges the next `count` messages in the order in which they were read, which removes them from the queue. */
   acknowledge(count: number): void
   /**

@@ -132,8 +132,8 @@ class ResendingQueue implements PartitionQueue {
     }
   }
 
-  peekNewest(): Promise<OutboundMessage | null> {
-    return this.#queue.peekNewest()
+  peek(afterId: string | null): Promise<OutboundMessage[]> {
+    return this.#queue.peek(afterId)
   }
 
   acknowledge(count: number): void {

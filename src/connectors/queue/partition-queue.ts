@@ -14,6 +14,7 @@ import { partitionKey, type QueueParts } from './parts.ts'
  * The rest of the backlog stays on disk.
  */
 const IN_MEMORY = { credit: 2_048, bytesMax: 16 * 1024 * 1024 }
+const PEEK_PAGE = { limit: 256, bytesMax: 1024 * 1024 }
 
 type Parts = Pick<QueueParts, 'inbox' | 'router' | 'events' | 'clock' | 'random'>
 
@@ -97,16 +98,10 @@ export class InboxPartitionQueue implements PartitionQueue {
     }
   }
 
-  async peekNewest(): Promise<OutboundMessage | null> {
-    const { inbox } = this.#parts
-    const { owner } = this.#attached!
-    const first = this.#unacknowledged.peek() ?? this.#unread.peek()?.sequence
-    const backlog = await inbox.connectors.backlog(owner)
-    if (first === undefined || backlog === null) return null
-    // Sequence numbers have gaps only where messages have expired.
-    const last = first + backlog.messages - 1
-    const { entries } = await inbox.peek(owner, { after: last - 1, limit: 1, bytesMax: 1 })
-    return entries[0]?.message ? this.#outboundOf(entries[0]) : null
+  async peek(afterId: string | null): Promise<OutboundMessage[]> {
+    const after = Math.max(this.#lastAcknowledged, Number(afterId?.slice(this.#idPrefix.length) ?? 0))
+    const { entries } = await this.#parts.inbox.peek(this.#attached!.owner, { after, ...PEEK_PAGE })
+    return this.#isSuspended || this.#ended !== null ? [] : entries.map((entry) => this.#outboundOf(entry))
   }
 
   acknowledge(count: number): void {

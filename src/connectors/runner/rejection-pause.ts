@@ -18,8 +18,8 @@ export interface Refused<Entry> {
  *
  * 1. It offers the oldest held message again, as the *trial*. If that is refused after the pause, it becomes a dead letter, and
  *    a longer pause begins.
- * 2. It offers each message that was published before the round, once, as far as it may read ahead. If it may read no further, it
- *    offers the newest message of the queue instead, as the *sample*. Only later messages tell an outage from a run of bad ones.
+ * 2. It offers each message that was published before the round, once, because only that tells an outage from a run of bad
+ *    messages. Those beyond its look-ahead are offered as *samples*, which it does not hold.
  *
  * The next round follows after a backoff, or after `ROUND_MS` if a new message waits. After any success, the held messages get
  * a last offer, and those that are refused again become dead letters. After an accepted sample, so do the rest of that run.
@@ -46,7 +46,6 @@ export class RejectionPause<Entry extends object> {
   #publishedMsMax = 0
   /** When the message that waits for the next round was published, or null if none waits. */
   #waitingPublishedMs: number | null = null
-  #hasSampled = false
   /** The refused messages that were published up to this time are bad, because a later sample was accepted. */
   #badUpToMs = Number.NEGATIVE_INFINITY
   /** The length of the latest pause, or 0 if a message was accepted since it began. */
@@ -116,12 +115,9 @@ export class RejectionPause<Entry extends object> {
     return this.#state === 'sending' ? this.#held[0]!.entry : undefined
   }
 
-  /** Reports that the sender may read no further. Returns true if it should now offer this round's sample. */
-  takeSampleTurn(): boolean {
-    const isDue = !this.#hasSampled
+  /** Reports that the sender may read no further. */
+  reachedLookAhead(): void {
     this.#isPaused = true
-    this.#hasSampled = true
-    return isDue
   }
 
   /** Returns the trial or the last offer, if one is due. Call it while no batch is in flight, and send `held` next. */
@@ -168,7 +164,6 @@ export class RejectionPause<Entry extends object> {
     if (this.#held.length === 0) return this.#endRounds('off')
     this.#trial = null
     this.#state = 'sending'
-    this.#hasSampled = false
     this.#roundStartMs = this.#clock.monotonic()
     // The waiting message may have its time from a node whose clock is ahead.
     this.#publishedMsMax = Math.max(this.#clock.now(), this.#waitingPublishedMs ?? 0)

@@ -21,6 +21,7 @@ import { BatchSize } from './batch-size.ts'
 import { type DeadLetterOptions, DeadLetters } from './dead-letters.ts'
 import { RateLimit } from './rate-limit.ts'
 import { RejectionPause } from './rejection-pause.ts'
+import { Samples } from './samples.ts'
 import { Suspect } from './suspect.ts'
 
 /**
@@ -32,7 +33,7 @@ const WINDOW_BYTES_MAX = 64 * 1024 * 1024
 
 /**
  * How far the sender reads past a message that a {@link RejectionPause} holds. Both are well below what a partition's queue
- * hands out without an acknowledgement, so the sender reaches them and offers a sample instead of waiting for a read.
+ * hands out without an acknowledgement, so the sender reaches them and offers samples instead of waiting for a read.
  */
 const LOOK_AHEAD_MESSAGES = 1_000
 const LOOK_AHEAD_BYTES = 4 * 1024 * 1024
@@ -106,6 +107,8 @@ export class Sender {
    * its topic is delivered after it, so that the newest message of a topic still arrives last.
    */
   readonly #sentAhead = new Set<Entry>()
+  /** Null until the sender reaches its look-ahead, and again after any success. */
+  #samples: Samples | null = null
   /** The id of an accepted sample that is still unread, and is the last message that was accepted. */
   #sampleId: string | null = null
   #connection: RemoteConnection | null = null
@@ -248,7 +251,7 @@ export class Sender {
       const bytesMax = Math.min(limits.bytesMax, this.#byteRate.burst, WINDOW_BYTES_MAX)
       if (this.#unsent.length === 0) {
         if (!this.#isAtLookAhead()) void this.#read(messagesMax, bytesMax)
-        else if (isIdle && this.#pause.takeSampleTurn()) void this.#offerSample()
+        else if (isIdle) this.#offerSample(connection)
         return
       }
       const entries = this.#takeBatch(messagesMax, bytesMax)
@@ -276,16 +279,19 @@ export class Sender {
     )
   }
 
-  /** Sends the newest message of the queue, unless the sender has read it already or has moved on meanwhile. */
-  async #offerSample(): Promise<void> {
+  #offerSample(connection: RemoteConnection): void {
+    this.#pause.reachedLookAhead()
     if (!this.#wasPaused) this.#reportProgress()
-    // If the query fails, the next round repeats it.
-    const outbound = await this.#queue.peekNewest().catch(() => null)
-    const isIdle = this.#inFlight.length + this.#unsent.length === 0
-    if (outbound === null || this.#connection === null || !isIdle || !this.#isAtLookAhead()) return
+    this.#samples ??= new Samples(
+      this.#queue,
+      () => new Set(Array.from(this.#window, ({ outbound }) => outbound.id)),
+      () => this.#pump(),
+    )
+    const outbound = this.#samples.take(this.#options.clock.now())
+    if (outbound === undefined) return
     const sample = { outbound, isDone: false, index: 0, offsetBytes: 0 }
-    const isRead = [...this.#window].some((entry) => entry.outbound.id === outbound.id)
-    if (!isRead && !isExpired(sample, this.#options.clock.now())) await this.#send(this.#connection, [sample], 'sample')
+    if (this.#spendRate(1, bytesOf(sample))) void this.#send(connection, [sample], 'sample')
+    else this.#samples.putBack(outbound)
   }
 
   async #read(messagesMax: number, bytesMax: number): Promise<void> {
@@ -330,21 +336,29 @@ export class Sender {
       count++
       bytes += bytesOf(entry)
     }
+    if (!this.#spendRate(count, bytes)) {
+      this.#unsent.unshift(entries)
+      return []
+    }
+    if (count < entries.length) this.#unsent.unshift(entries.splice(count))
+    return entries
+  }
+
+  /** If the rate limit is reached, returns false and sets a timer to try again. */
+  #spendRate(count: number, bytes: number): boolean {
     const { clock } = this.#options
     const nowMs = clock.monotonic()
     const waitMs = Math.max(this.#messageRate.waitMs(nowMs, count), this.#byteRate.waitMs(nowMs, bytes))
     if (waitMs > 0) {
-      this.#unsent.unshift(entries)
       this.#cancelRateWait = clock.after(waitMs, () => {
         this.#cancelRateWait = null
         this.#pump()
       })
-      return []
+      return false
     }
-    if (count < entries.length) this.#unsent.unshift(entries.splice(count))
     this.#messageRate.spend(count)
     this.#byteRate.spend(bytes)
-    return entries
+    return true
   }
 
   #markSent(entry: Entry): void {
@@ -405,6 +419,7 @@ export class Sender {
       if (result === null) {
         const isAhead = this.#pause.awaitsSuccess && this.#pause.accepted(entry)
         if (!isAhead) this.#markSent(entry)
+        this.#samples = null
         this.#sampleId = null
         if (this.#sentAhead.size > 0) this.#resendProbesOf(entry.outbound.message.topic)
       } else if (result === 'deferred') {
@@ -430,8 +445,9 @@ export class Sender {
   }
 
   #applySample(sample: Entry, result: SendResult): void {
-    if (result === 'deferred') void this.#send(this.#connection!, [sample], 'sample')
+    if (result === 'deferred') this.#samples?.putBack(sample.outbound)
     if (result !== null) return
+    this.#samples = null
     this.#sampleId = sample.outbound.id
     this.#pause.acceptedSample(publishedMsOf(sample))
   }

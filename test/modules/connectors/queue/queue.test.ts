@@ -144,18 +144,22 @@ describe('routing', () => {
     expect(match).toMatchObject({ sessions: [], connectors: [{ name: 'once', partition: partitionOf('once/1', 3) }] })
   })
 
-  test('the newest message can be read ahead of a backlog that exceeds what the owner holds', async () => {
+  test('a backlog that exceeds what the owner holds can be peeked at in pages', async () => {
     const connector = await created('newest')
     const client = await connected(it, b, { id: 'newest' })
     const queue = await open(c, connector)
-    expect(await done(queue.peekNewest())).toBeNull()
+    expect(await done(queue.peek(null))).toEqual([])
     for (let i = 0; i < 2_500; i += 100) await publishAll(client, 'newest/t', numbers(i, i + 100))
     await take(queue, 10)
     await done(queue.read(10, 1e6))
     await it.world.run(2_000)
-    const newest = await done(queue.peekNewest())
-    expect(textsOf([newest!])).toEqual(['2499'])
-    expect((await take(queue, 2_480)).at(-1)!.id).toBe(newest!.id)
+    const peeked: OutboundMessage[] = []
+    for (let count = -1; count < peeked.length;) {
+      count = peeked.length
+      peeked.push(...(await done(queue.peek(peeked.at(-1)?.id ?? null))))
+    }
+    expect(textsOf(peeked)).toEqual(numbers(10, 2_500))
+    expect((await take(queue, 2_480)).at(-1)!.id).toBe(peeked.at(-1)!.id)
     await done(queue.close())
   })
 

@@ -112,6 +112,30 @@ test.each(RUNS)('a paused connector finds a good message behind %i bad ones of %
   expect(runner.status()).toMatchObject({ state: 'connected', sent: 1 })
 })
 
+test('a good message is found between long runs of bad ones', async () => {
+  const { driver, target, run, add, dead } = rig()
+  driver.limits = { messagesMax: 100, bytesMax: 1_000_000, batchesMax: 1 }
+  add([...Array(1_500).fill('bad'), 'a', ...Array(1_500).fill('bad'), 'b', 'bad'])
+  await run(0)
+  expect([target.accepted, dead().length]).toEqual([[1_501, 3_002], 3_001])
+})
+
+test('a sample that breaks the connection hides no later one, and samples keep to the rate', async () => {
+  const { clock, driver, target, respond, run, add } = rig({ rate: { messagesPerSecond: 10 } })
+  driver.limits = { messagesMax: 1, bytesMax: 1_000, batchesMax: 1 }
+  add([...Array(4).fill('bad'.padEnd(1_500_000)), ...Array(100).fill('bad'), 'a'])
+  for (await settle(); driver.pending[0]?.messages[0]?.id !== '6'; await settle()) {
+    respond()
+    clock.advance(50)
+  }
+  driver.pending.length = 0
+  driver.context!.lost(new Error('reset'))
+  await run(5_000, 50)
+  expect(target.accepted).toEqual([])
+  await run(10_000, 50)
+  expect(target.accepted).toEqual([105])
+})
+
 test.each([1, 3])('an outage of any size leaves the backlog queued: %i batches in flight', async (batchesMax) => {
   const { queues, driver, runner, target, run, add, dead } = rig()
   driver.limits = { messagesMax: 100, bytesMax: 1_000_000, batchesMax }
@@ -121,7 +145,8 @@ test.each([1, 3])('an outage of any size leaves the backlog queued: %i batches i
     await run(1_000, 1_000)
   }
   expect([dead(), runner.status().state]).toEqual([[1, 2, 3, 4], 'retrying'])
-  expect(target.offered).toBeLessThan(1_700)
+  // Each message is offered once, and each round adds a trial.
+  expect(target.offered).toBeLessThan(30_000 + 200)
   target.isDown = false
   await run(11_000)
   expect([dead(), target.accepted, queues.acknowledged]).toEqual([[1, 2, 3, 4], from(5, 30_000), 30_000])

@@ -78,7 +78,10 @@ export class FakeQueues implements Pick<ConnectorQueues, 'open' | 'publish' | 'a
         next += batch.length
         return batch
       },
-      peekNewest: async () => this.messages.at(-1) ?? null,
+      peek: async (afterId) => {
+        const first = Math.max(this.acknowledged, Number(afterId))
+        return this.messages.slice(first, first + 256).map((outbound) => ({ ...outbound }))
+      },
       acknowledge: (count) => {
         if (isClosed || this.acknowledged + count > next) throw new Error('Invalid acknowledgement')
         this.acknowledged += count
