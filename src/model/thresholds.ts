@@ -142,8 +142,9 @@ const DEFAULTS = {
   // Retained messages
 
   /**
-   * Maximum time that a live message waits behind a SUBSCRIBE, for its SUBACK and its retained messages. Each of those
-   * that is sent adds 1 ms, up to 5 s in total. The wait also ends at a limit in bytes, which counts as crossing this one.
+   * Maximum time that a live message waits behind the SUBACK and the retained messages of its own subscription. Each of
+   * those that is sent adds 1 ms, up to 5 s in total. The wait also ends at a limit in bytes, and after 250 ms if it holds
+   * back another subscription. Both count as crossing this threshold.
    */
   retainedHoldMsMax: 750,
   /**

@@ -45,8 +45,6 @@ export interface Feed {
    * calls it if delivery is closed before that.
    */
   whenOpen?(done: () => void): void
-  /** For a session's own queue: whether this entry was delivered, and is not acknowledged yet. */
-  isUnacknowledged?(sequence: number): boolean
   /** True while the session's queue has entries that the feed has not delivered. */
   readonly hasUnsent?: boolean
   /**
@@ -127,6 +125,8 @@ export interface FeedOptions {
   heldEntries?: () => number
   /** Whether they wait for retained messages, which may follow them in the queue. The feed then reads past its window. */
   awaitsRetained?: () => boolean
+  /** Called when the client has received an entry of the session's own queue, or the connection has skipped it. */
+  acknowledged?: (sequence: number) => void
   /** Whether the node has paused reading the client, and so its acknowledgements. */
   isPaused?: () => boolean
   /** Called when a session's delivery cannot continue, because the client has omitted the acknowledgement of this id. */

@@ -60,8 +60,14 @@ export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
     return this.machine.sent?.trims.committed ?? 0
   }
 
-  isUnacknowledged(sequence: number): boolean {
-    return this.machine.sent?.consumer.inFlight.has(sequence) === true
+  override acknowledge(sequence: number): void {
+    super.acknowledge(sequence)
+    this.#options.acknowledged?.(sequence)
+  }
+
+  override received(sequence: number, packetId: number, done: (error: Error | null) => void): void {
+    super.received(sequence, packetId, done)
+    this.#options.acknowledged?.(sequence)
   }
 
   get hasUnsent(): boolean {

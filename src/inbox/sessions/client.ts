@@ -30,9 +30,6 @@ import type { SubscriptionConfirmer } from './subscription-confirmer.ts'
  */
 const LIST_QUERIES_MAX = 20
 
-/** Maximum filters in one `note-progress` command. A filter and its topic can have 64 KiB each. */
-const NOTED_FILTERS_MAX = 16
-
 interface Parts extends OpenGates {
   ranges: InboxRanges
   clock: Clock
@@ -180,10 +177,6 @@ function copyWill({ message, delaySeconds, listener }: Will, sender: string): Wi
   }
 }
 
-function hasPublisherQueues(gates: OpenGates): boolean {
-  return gates.isOpen('publisher-queues')
-}
-
 export function subscriptionCalls(
   ranges: InboxRanges,
   confirmer: SubscriptionConfirmer,
@@ -199,13 +192,6 @@ export function subscriptionCalls(
     confirm: (owner, filters, isUrgent) => {
       if (filters.length > 0) confirmer.add(owner, filters)
       if (isUrgent) confirmer.flushIfTrimmed(owner)
-    },
-    notesProgress: () => hasPublisherQueues(gates),
-    noteProgress(owner, all) {
-      for (let at = 0; at < all.length; at += NOTED_FILTERS_MAX) {
-        const filters = all.slice(at, at + NOTED_FILTERS_MAX)
-        proposeAs(ranges, owner, { type: 'note-progress', ...fenceOf(owner), filters }).catch(() => {})
-      }
     },
     async advance(owner, filter, position) {
       await proposeAs(ranges, owner, { type: 'advance', ...fenceOf(owner), filter, position })
@@ -246,7 +232,7 @@ export function qos2Calls(ranges: InboxRanges, gates: OpenGates): Qos2Calls {
       await proposeAs(ranges, owner, { type: 'refuse', ...fenceOf(owner), packetId, digest: formerOf(digests) })
     },
     async markRouted(owner, numbers) {
-      if (numbers.length > 0 && hasPublisherQueues(gates))
+      if (numbers.length > 0 && gates.isOpen('publisher-queues'))
         await propose(ranges, { type: 'mark-routed', key: inboxKey(owner), numbers })
     },
     async release(owner, packetId) {

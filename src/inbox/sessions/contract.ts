@@ -53,10 +53,6 @@ export interface SubscriptionCalls {
    * @param isUrgent true if this confirmation and the earlier ones must not wait for others to share their Raft entry
    */
   confirm(owner: SessionHandle, filters: readonly string[], isUrgent?: boolean): void
-  /** Whether {@link noteProgress} may be called, which needs the feature gate `publisher-queues`. */
-  notesProgress?(): boolean
-  /** Stores the progress of pending subscriptions in the background. If that fails, the next connection reads them all again. */
-  noteProgress?(owner: SessionHandle, filters: readonly FilterProgress[]): void
   /** Stores the position of a stream subscription. Does nothing if the session no longer has that subscription. */
   advance(owner: SessionHandle, filter: string, position: StreamPosition): Promise<void>
   /** Removes subscriptions from the session. The result is false for each filter that was not subscribed. */
@@ -246,11 +242,11 @@ export interface OwedRetained extends RetainedProgress {
   options: SubscriptionOptions
   /** The last entry of the session's queue that precedes it. */
   earlierUpTo: number
-  /** In the result of an attach: when the previous connection ended, if that is known. */
+  /** In the result of an attach: when the previous connection ended, if that is known. Only release 0.8.0 reads it. */
   sentUntilMs?: number
 }
 
-/** How far a connection had come with the retained messages of a subscription when it closed. */
+/** How far a connection of release 0.8.0 had come with the retained messages of a subscription. Later releases ignore it. */
 export interface RetainedProgress {
   /** Those at QoS 1 and 2 up to this topic need not be read again. `#` stands for all. */
   sentUpTo?: string

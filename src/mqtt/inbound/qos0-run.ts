@@ -39,9 +39,9 @@ export class Qos0Run implements PublicationSource {
     const otherVersion = this.#client.version === 5 ? fanout.plain3 : fanout.plain5
     const size = view.end - view.frameStart
     if (otherVersion.length > 0 || view.topicAlias !== 0 || size > fanout.packetBytesMax || isShared(size)) return false
+    // The message may wait for another node or behind a SUBSCRIBE, and an encoded packet cannot expire.
+    if (view.messageExpirySeconds >= 0) return false
     const remote = fanout.remotes.length > 0
-    // An expiry interval must be reduced by the time that the message waits to be sent to another node.
-    if (remote && view.messageExpirySeconds >= 0) return false
     const joins = this.#fanout === fanout && this.#end === view.frameStart && this.#buffer === view.buffer
     const full =
       this.#count >= this.#client.quota.runMax || (remote && view.end - this.#start > thresholds.remoteRunBytesMax)

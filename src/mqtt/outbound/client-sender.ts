@@ -324,7 +324,6 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
       const unknown = !outbound.onPubrec(packetId, failed) && !failed
       if (unknown) this.#link.writeAck(PACKET.PUBREL, packetId, REASON.PACKET_IDENTIFIER_NOT_FOUND)
     }
-    this.#retained?.acknowledged()
   }
 
   onDrained(): void {

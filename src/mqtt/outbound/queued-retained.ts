@@ -1,8 +1,12 @@
-import type { Message } from '../../model/message.ts'
+import { BrokerError, ERRORS } from '../../base/errors.ts'
+import type { StorageWindow } from '../../inbox/index.ts'
+import type { Message, QoS } from '../../model/message.ts'
 import { toQueueLimit } from '../../model/queue-limits.ts'
+import { QueueFull } from '../../model/refusals.ts'
 import { exceeds, reaches } from '../../model/thresholds.ts'
-import type { TenantSettings } from '../../plugin/index.ts'
-import type { Place } from './send-order.ts'
+import type { Client } from '../connection/client-info.ts'
+import type { Services } from '../services.ts'
+import { retryDelayMs } from './retained-scan.ts'
 
 /** The number of waiting messages follows the client's rate, from this up to `thresholds.queuedRetainedMessagesMax`. */
 const MESSAGES_MIN = 128
@@ -10,67 +14,104 @@ const MESSAGES_MIN = 128
 const QUEUE_SHARE = 1 / 4
 /** Approximate size of a stored entry's fixed fields. */
 const ENTRY_BYTES = 24
+/** A message counts as one surplus write for each of this many bytes. */
+const WRITE_BYTES = 2_048
 
-export interface QueuedMessage {
-  readonly filter: string
-  readonly place: Place
-  readonly topic: string
-  readonly timestamp: number
-  readonly bytes: number
+/** A retained message, as one subscription gets it. */
+export interface Copy<Job> {
+  readonly message: Message
+  readonly qos: QoS
+  readonly ids: readonly number[]
+  readonly job: Job
+}
+
+interface Listener<Job> {
+  /** Called when the queue may accept another message. */
+  wake(): void
+  /** Called for the first failure of a write that is retried. */
+  delayed(job: Job, error: Error): void
+  /** Whether a write must still be retried. */
+  isDue(copy: Copy<Job>): boolean
+  /** Called for a message that will not arrive: a full queue has dropped it, it is no longer due, or its write failed. */
+  lost(job: Job, cause: 'dropped' | 'obsolete' | Error): void
 }
 
 /**
- * The retained messages that a connection has put into its session's queue and not yet got back, in queue order. A
- * message appears once for each subscription that matched it.
+ * Writes retained messages at QoS 1 and 2 to a persistent session's queue, which assigns their packet ids, and tracks
+ * them until the queue delivers them. A message appears once for each subscription that matched it.
  *
  * A full queue drops entries without notice, which shows only when a later one arrives. So the limit lets one more
  * message pass whenever the client has received a share of the queue in other entries, and none of these.
  */
-export class QueuedRetained {
-  readonly #messages: QueuedMessage[] = []
+export class QueuedRetained<Job> {
+  readonly #client: Client
+  readonly #services: Services<'clock' | 'inbox' | 'router'>
+  readonly #window: StorageWindow
+  readonly #listener: Listener<Job>
+  /** In queue order. */
+  readonly #queued: { job: Job; topic: string; timestamp: number; bytes: number }[] = []
   #bytes = 0
   /** The other entries that have arrived since one of these was added or arrived. */
   #others = { messages: 0, bytes: 0 }
+  /** The number of writes that wait for a retry. */
+  #retrying = 0
+  #isWaitingForTurn = false
 
-  get length(): number {
-    return this.#messages.length
+  constructor(
+    client: Client,
+    services: Services<'clock' | 'inbox' | 'router'>,
+    window: StorageWindow,
+    listener: Listener<Job>,
+  ) {
+    this.#client = client
+    this.#services = services
+    this.#window = window
+    this.#listener = listener
   }
 
-  /** @param window the size of the client's storage window */
-  accepts(message: Message, window: number, { queueMessagesMax, queueBytesMax }: TenantSettings): boolean {
-    if (this.length === 0) return true
-    const [messages, bytes] = [toQueueLimit(queueMessagesMax) * QUEUE_SHARE, toQueueLimit(queueBytesMax) * QUEUE_SHARE]
-    if (this.#others.messages >= messages || this.#others.bytes >= bytes) return true
-    if (reaches('queuedRetainedMessagesMax', this.length)) return false
-    if (this.length >= Math.min(Math.max(MESSAGES_MIN, window), messages)) return false
-    const totalBytes = this.#bytes + bytesOf(message)
-    return !exceeds('queuedRetainedBytesMax', totalBytes) && totalBytes <= bytes
+  /** The job of the message that the queue delivers next. */
+  get firstJob(): Job | undefined {
+    return this.#queued[0]?.job
   }
 
-  add(message: Message, { filter, place }: Pick<QueuedMessage, 'filter' | 'place'>): QueuedMessage {
-    const queued = { filter, place, topic: message.topic, timestamp: message.timestamp, bytes: bytesOf(message) }
-    this.#messages.push(queued)
+  accepts(message: Message): boolean {
+    return this.#retrying === 0 && this.#hasSpace(message) && (writesOf(message) === 0 || this.#hasWriteTurn())
+  }
+
+  /** The message later leaves through {@link arrived}, or is reported as lost. */
+  add(copy: Copy<Job>, failures = 0): void {
+    const { message, qos, ids, job } = copy
+    const queued = { job, topic: message.topic, timestamp: message.timestamp, bytes: bytesOf(message) }
+    this.#queued.push(queued)
     this.#bytes += queued.bytes
     this.#others = { messages: 0, bytes: 0 }
-    return queued
+    const { clock, router } = this.#services
+    const beganMs = clock.monotonic()
+    const { tenant, inbox, incarnation } = this.#client.owner!
+    const targets = [{ inbox, incarnation, qos, retain: true, standing: true, subscriptionIds: ids }]
+    const writes = writesOf(message)
+    if (writes > 0) router.heavy.add(tenant, writes)
+    this.#services.inbox.insert(tenant, { message, targets, dedup: null, allowance: 'reserve' }, (error, results) => {
+      if (writes > 0) router.heavy.remove(tenant, writes)
+      this.#window.committed(clock.monotonic() - beganMs)
+      const at = results?.[0] === 'ok' ? -1 : this.#queued.indexOf(queued)
+      if (at >= 0) {
+        this.#splice(at, 1)
+        if (error !== null || results![0] === 'full') this.#failed(copy, error ?? new QueueFull(inbox), failures + 1)
+        else this.#listener.lost(job, 'dropped')
+      }
+      this.#listener.wake()
+    })
   }
 
-  /** Removes a message whose write has failed. Returns false if it has already left the queue. */
-  remove(queued: QueuedMessage): boolean {
-    const at = this.#messages.indexOf(queued)
-    if (at >= 0) this.#splice(at, 1)
-    return at >= 0
-  }
-
-  /**
-   * Removes a message that the queue has delivered. Returns it after the earlier ones, which the queue must have dropped.
-   * Returns null if this connection did not queue the message.
-   */
-  arrived({ topic, timestamp }: Message): QueuedMessage[] | null {
-    const at = this.#messages.findIndex((queued) => queued.timestamp === timestamp && queued.topic === topic)
+  /** Returns the job of a retained message that the queue has delivered, or null if this connection did not queue it. */
+  arrived({ topic, timestamp }: Message): Job | null {
+    const at = this.#queued.findIndex((queued) => queued.timestamp === timestamp && queued.topic === topic)
     if (at < 0) return null
     this.#others = { messages: 0, bytes: 0 }
-    return this.#splice(0, at + 1)
+    const jobs = this.#splice(0, at + 1)
+    for (const earlier of jobs.slice(0, at)) this.#listener.lost(earlier, 'dropped')
+    return jobs[at]!
   }
 
   otherArrived(message: Message): void {
@@ -78,13 +119,57 @@ export class QueuedRetained {
     this.#others.bytes += bytesOf(message)
   }
 
-  #splice(start: number, count: number): QueuedMessage[] {
-    const removed = this.#messages.splice(start, count)
+  #hasSpace(message: Message): boolean {
+    const { length } = this.#queued
+    if (length === 0) return true
+    const { queueMessagesMax, queueBytesMax } = this.#client.session.settings!
+    const [messages, bytes] = [toQueueLimit(queueMessagesMax) * QUEUE_SHARE, toQueueLimit(queueBytesMax) * QUEUE_SHARE]
+    if (this.#others.messages >= messages || this.#others.bytes >= bytes) return true
+    if (reaches('queuedRetainedMessagesMax', length)) return false
+    const window = this.#window.size(this.#services.clock.monotonic())
+    if (length >= Math.min(Math.max(MESSAGES_MIN, window), messages)) return false
+    const totalBytes = this.#bytes + bytesOf(message)
+    return !exceeds('queuedRetainedBytesMax', totalBytes) && totalBytes <= bytes
+  }
+
+  /** Large messages take turns, because the tenant's sessions could otherwise fill their range's queue. */
+  #hasWriteTurn(): boolean {
+    const { heavy } = this.#services.router
+    if (!heavy.isFull(this.#client.tenant)) return true
+    if (this.#isWaitingForTurn) return false
+    this.#isWaitingForTurn = true
+    heavy.wait(this.#client.tenant, () => {
+      this.#isWaitingForTurn = false
+      this.#listener.wake()
+    })
+    return false
+  }
+
+  /** Retries a write only if the error proves that it was not applied. A QoS 2 message could otherwise arrive twice. */
+  #failed(copy: Copy<Job>, error: Error, failures: number): void {
+    const isUnapplied = error instanceof BrokerError && ERRORS[error.code].retry === 'always'
+    if (!isUnapplied) return this.#listener.lost(copy.job, error)
+    if (failures === 1) this.#listener.delayed(copy.job, error)
+    this.#retrying++
+    this.#services.clock.after(retryDelayMs(failures), () => {
+      this.#retrying--
+      if (this.#listener.isDue(copy)) this.add(copy, failures)
+      else this.#listener.lost(copy.job, 'obsolete')
+      this.#listener.wake()
+    })
+  }
+
+  #splice(start: number, count: number): Job[] {
+    const removed = this.#queued.splice(start, count)
     for (const { bytes } of removed) this.#bytes -= bytes
-    return removed
+    return removed.map(({ job }) => job)
   }
 }
 
 function bytesOf({ topic, payload, properties, publisher }: Message): number {
   return ENTRY_BYTES + publisher.length + topic.length + payload.length + properties.length
+}
+
+function writesOf({ payload, properties }: Message): number {
+  return Math.floor((payload.length + properties.length) / WRITE_BYTES)
 }

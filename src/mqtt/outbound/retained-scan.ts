@@ -2,6 +2,7 @@ import type { Message } from '../../model/message.ts'
 import { crossed, exceeds, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
 import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
 import type { MemoryAccount } from '../memory/account.ts'
+import { RETRY_DELAY_MS } from '../session/refusals.ts'
 import { KeptPages, PAGE_MESSAGE_BYTES } from './kept-pages.ts'
 
 /** Pages double from the first size to the largest, which is small enough that a read does not delay other clients. */
@@ -10,6 +11,13 @@ export const FIRST_PAGE = {
   bytesMax: THRESHOLD_DEFAULTS.retainedPageBytes,
 }
 const LARGEST_PAGE = { messagesMax: 500, bytesMax: 512 * 1024 }
+
+/** Longest pause between retries of reading or queueing retained messages. They end with the subscription or the connection. */
+const RETRY_DELAY_MS_MAX = 5_000
+
+export function retryDelayMs(failures: number): number {
+  return Math.min(failures * RETRY_DELAY_MS, RETRY_DELAY_MS_MAX)
+}
 
 export interface ScanSource {
   /** Keeps the page in `pages` as soon as it has arrived. */

@@ -14,7 +14,12 @@ import { type Message, messageBytes } from '../../model/message.ts'
 import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
 import type { MemoryAccount } from '../memory/account.ts'
 
-/** A held message waits for this long, plus 1 ms for each retained message that is sent meanwhile, up to the total. */
+/** Maximum wait of a held message of another subscription than the one whose retained messages are being sent. */
+export const OTHERS_HOLD_MS_MAX = 250
+/**
+ * A message of that subscription would displace a retained one. It waits for this long, plus 1 ms for each retained
+ * message that is sent meanwhile, up to the total.
+ */
 export const HOLD_MS_MAX = THRESHOLD_DEFAULTS.retainedHoldMsMax
 export const HOLD_TOTAL_MS_MAX = 5_000
 
@@ -39,21 +44,10 @@ export class Place {
   earlierUpTo: number | null = null
   /** For a persistent session: true once the lookup of `earlierUpTo` has begun. */
   isLookedUp = false
-  /** An earlier connection may have sent the retained messages at QoS 0 from before this time, up to this topic. */
-  sentUntilMs = 0
-  qos0SentUpTo: string | undefined = undefined
-  /** An earlier connection has sent those at QoS 1 and 2 up to this topic. */
-  sentUpTo: string | undefined = undefined
-  /** True if one of its retained messages was sent ahead of earlier entries of the session's queue. */
-  hasOvertaken = false
-  /** The last entry of that queue that is one of its retained messages, or 0. */
-  lastSequence = 0
   isAcknowledged = false
   /** What the messages behind it wait for: its SUBACK, its reads, and its retained messages that are not sent yet. */
   unfinished = 1
   isFinished = false
-  /** Its retained messages that follow held ones. The messages behind it do not wait for these. */
-  late = 0
   readonly filters: string[] = []
   /** How many of its filters {@link SendOrder} has indexed. */
   indexed = 0
@@ -75,7 +69,7 @@ export interface Ordered {
   readonly awaitsAck?: boolean | undefined
 }
 
-interface Held extends Ordered {
+interface Held extends Omit<Ordered, 'sequence'> {
   /** The number of the last place before it. */
   readonly follows: number
   readonly bytes: number
@@ -88,6 +82,9 @@ interface Held extends Ordered {
   readonly actions: (() => void)[]
 }
 
+/** Reports whether one of the held topics belongs to another subscription than the one for which they wait. */
+type HoldsOthers = (first: Place, topics: IteratorObject<string>) => boolean
+
 export class SendOrder {
   bytes = 0
   /** The number of held entries of the session's queue at QoS 1 and 2. */
@@ -98,6 +95,7 @@ export class SendOrder {
   readonly #clock: Pick<Clock, 'after' | 'monotonic' | 'now'>
   readonly #bytesMax: number
   readonly #memory: MemoryAccount
+  readonly #holdsOthers: HoldsOthers
   #lastNumber = 0
   /** The number of places that are not finished, including those beyond the bound. */
   #unfinished = 0
@@ -114,7 +112,13 @@ export class SendOrder {
   #cancelTimer: (() => void) | null = null
   #isReleasing = false
 
-  constructor(clock: Pick<Clock, 'after' | 'monotonic' | 'now'>, bytesMax: number, memory: MemoryAccount) {
+  constructor(
+    clock: Pick<Clock, 'after' | 'monotonic' | 'now'>,
+    bytesMax: number,
+    memory: MemoryAccount,
+    holdsOthers: HoldsOthers,
+  ) {
+    this.#holdsOthers = holdsOthers
     this.#memory = memory
     this.#clock = clock
     this.#bytesMax = bytesMax
@@ -177,14 +181,13 @@ export class SendOrder {
   }
 
   hold(message: Ordered, follows: number, content: Message | number, send: () => void): void {
-    const { topic, timestamp, sequence, publisher, awaitsAck } = message
+    const { topic, timestamp, publisher, awaitsAck } = message
     const bytes = (typeof content === 'number' ? content : messageBytes(content)) + OVERHEAD_BYTES
     const sinceMs = this.#clock.monotonic()
     const sentBefore = this.retainedSent
     const held = {
       topic,
       timestamp,
-      sequence,
       publisher,
       awaitsAck,
       follows,
@@ -298,19 +301,21 @@ export class SendOrder {
     if (awaitsAck) this.entries += change
   }
 
+  /** The timer runs for as long as any message is held, so it checks each one within `OTHERS_HOLD_MS_MAX`. */
   #startTimer(): void {
     if (this.#cancelTimer !== null || this.#held.length === 0) return
-    this.#cancelTimer = this.#clock.after(Math.max(0, this.#leftMs), () => {
+    this.#cancelTimer = this.#clock.after(Math.min(OTHERS_HOLD_MS_MAX, Math.max(0, this.#leftMs)), () => {
       this.#cancelTimer = null
-      if (this.#leftMs > 0) this.#startTimer()
-      else this.#giveUp()
+      const [first] = this.#taken
+      if (this.#leftMs <= 0 || this.#holdsOthers(first!, this.#byTopic.keys())) this.#giveUp()
+      else this.#startTimer()
     })
   }
 
   get #leftMs(): number {
     const { sinceMs, sentBefore } = this.#held[0]!
     const waitMs = Math.min(HOLD_TOTAL_MS_MAX, thresholds.retainedHoldMsMax + this.retainedSent - sentBefore)
-    return Math.ceil(sinceMs + waitMs - this.#clock.monotonic())
+    return Math.round(sinceMs + waitMs - this.#clock.monotonic())
   }
 
   /** The retained messages of the places beyond the bound still follow, unless a newer message has displaced them. */
@@ -320,13 +325,11 @@ export class SendOrder {
     this.#release()
   }
 
-  /** A delivery can cause another one, such as an event. That joins the end, and the running call sends it. */
+  /** A delivery can cause another message, such as an event. The new message is held, and the running loop sends it last. */
   #release(): void {
     if (this.#isReleasing) return
     this.#isReleasing = true
     while (this.#held.length > 0 && this.#held[0]!.follows < this.#firstTaken) {
-      this.#cancelTimer?.()
-      this.#cancelTimer = null
       const held = this.#held.shift()!
       const onTopic = this.#byTopic.get(held.topic)!
       onTopic.splice(onTopic.indexOf(held), 1)
@@ -335,6 +338,8 @@ export class SendOrder {
       for (const action of held.actions) action()
     }
     this.#isReleasing = false
-    this.#startTimer()
+    if (this.#held.length > 0) return
+    this.#cancelTimer?.()
+    this.#cancelTimer = null
   }
 }

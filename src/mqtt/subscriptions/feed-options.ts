@@ -40,6 +40,10 @@ export class ClientFeedOptions implements FeedOptions {
     return this.#sender.retained?.hasFound === true
   }
 
+  acknowledged(sequence: number): void {
+    this.#sender.retained?.acknowledged(sequence)
+  }
+
   isPaused(): boolean {
     return this.#sender.isReadingPaused
   }

@@ -4,11 +4,9 @@ import {
   type Feed,
   type FeedEntry,
   type FeedSink,
-  type FilterProgress,
   type GroupKey,
   type InboxSubscription,
   owedRetainedOf,
-  type RetainedRun,
   type SessionHandle,
 } from '../../inbox/index.ts'
 import { isShared, parseSharedFilter } from '../../model/topic.ts'
@@ -16,7 +14,6 @@ import { REASON } from '../codec/index.ts'
 import type { Client, ClientCloser } from '../connection/client-info.ts'
 import { NO_MEMORY } from '../memory/subscription-memory.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
-import { ALL_TOPICS } from '../outbound/pending-filters.ts'
 import type { Place } from '../outbound/send-order.ts'
 import { packetLimitOf } from '../routing/groups/packet-limit.ts'
 import type { Services } from '../services.ts'
@@ -46,6 +43,8 @@ interface Entry {
    * - `changed`: it was pending at the attach, or this connection has proposed a command for it.
    */
   state: 'resumed' | 'checking' | 'changed'
+  /** The write that has stored a `checking` subscription as pending. */
+  stored?: Promise<unknown>
 }
 
 interface Lookup {
@@ -107,16 +106,7 @@ export class PersistentSubscriptions implements Subscriptions {
       resumed: (entries) => this.#send(entries),
       lost: (reason) => closeForLostSession(this.#client, reason),
     })
-    const runs = runsOf(subscriptions)
-    const resumeRuns = (upTo: number) => {
-      while (runs.length > 0 && runs[0]!.earlierUpTo <= upTo)
-        sender.expectRetained(this).resumeRun(runs[0]!, runs.shift()!.filters)
-    }
-    for (const subscription of subscriptions.toSorted(byPlace)) {
-      if (subscription.owed) resumeRuns(subscription.owed.earlierUpTo)
-      this.#resume(subscription)
-    }
-    resumeRuns(Number.POSITIVE_INFINITY)
+    for (const subscription of subscriptions.toSorted(byPlace)) this.#resume(subscription)
   }
 
   get size(): number {
@@ -136,12 +126,6 @@ export class PersistentSubscriptions implements Subscriptions {
     const needsPlace = (request: FilterRequest) =>
       request.refusal === 0 && getsRetained(request, true) && !(request.options.qos > 0 && this.#isRepeated(request))
     if (requests.some(needsPlace)) this.#locate(place)
-    for (const request of place === undefined ? [] : requests) {
-      if (request.refusal !== 0 || request.options.qos === 0 || !getsRetained(request, true)) continue
-      const { pending } = this.#sender.retained!
-      pending.willRead(request.filter, place!)
-      if (getsRetained(request, false)) pending.beginRead(request.filter, place!)
-    }
     this.#hasSubscribed = true
     if (!requests.some((request) => this.#isRepeated(request))) return this.#track(this.#subscribe(requests))
     // The filters are started in order, because a packet may name one filter twice.
@@ -157,18 +141,9 @@ export class PersistentSubscriptions implements Subscriptions {
     return this.#track(this.#unsubscribe(filters))
   }
 
-  confirm(filters: readonly string[]): void {
-    this.#services.inbox.confirm(this.#owner, filters)
+  confirm(filter: string): void {
+    this.#services.inbox.confirm(this.#owner, [filter])
     this.#isConfirming = true
-  }
-
-  noteProgress(progress: readonly FilterProgress[]): void {
-    const { inbox } = this.#services
-    if (inbox.notesProgress?.()) inbox.noteProgress!(this.#owner, progress)
-  }
-
-  keepsPlaceOf(sequence: number): boolean {
-    return this.#services.inbox.notesProgress?.() === true && this.#feed.isUnacknowledged?.(sequence) === true
   }
 
   get hasBacklog(): boolean {
@@ -201,8 +176,6 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   close(): void {
-    const { retained } = this.#sender
-    if (retained !== null) this.noteProgress(retained.pending.progress())
     this.#filters.release()
     this.#feed.close()
     for (const feed of this.#groups?.values() ?? []) feed.close()
@@ -245,25 +218,26 @@ export class PersistentSubscriptions implements Subscriptions {
       entry.state = 'checking'
       if (await this.#sender.retained!.matchesNothing(filter)) outcome.matchesNoRetained = true
       else this.#locate(place)
-      // A later SUBSCRIBE or UNSUBSCRIBE may have changed the filter during the read, and must not be undone.
-      if (entry.state === 'checking') {
-        entry.state = outcome.matchesNoRetained ? 'resumed' : 'changed'
-        try {
-          if (entry.state === 'changed') await this.#storeRepeated(request)
-        } catch (error) {
-          outcome.refusal = failureReason(error)
-        }
+      if (!outcome.matchesNoRetained) this.#storeIfChecking(filter, entry)
+      else if (entry.state === 'checking') entry.state = 'resumed'
+      try {
+        await entry.stored
+      } catch (error) {
+        outcome.refusal = failureReason(error)
       }
     }
     this.#client.traffic.subscribed('persistent', clock.monotonic() - beganMs)
     return outcome
   }
 
-  #storeRepeated({ filter, options, retainHandling }: FilterRequest): Promise<unknown> {
-    const stored = this.#services.inbox.subscribe(this.#owner, [{ filter, options, pending: true, retainHandling }])
-    // The store has ignored the progress that `close` noted during the read, because the subscription was not pending.
-    if (this.#client.session.state === 'closed') this.noteProgress(this.#sender.retained!.pending.progress([filter]))
-    return stored
+  /** Stores that a repeated SUBSCRIBE is owed retained messages. This must precede every later command for its filter. */
+  #storeIfChecking(filter: string, entry: Entry): void {
+    if (entry.state !== 'checking') return
+    entry.state = 'changed'
+    const { options } = entry
+    entry.stored = this.#services.inbox.subscribe(this.#owner, [{ filter, options, pending: true, retainHandling: 0 }])
+    // `#repeat` reports a failure after its read.
+    entry.stored.catch(() => {})
   }
 
   /**
@@ -295,7 +269,9 @@ export class PersistentSubscriptions implements Subscriptions {
   /** Records that a command for the filter is about to be proposed. */
   #markChanged(filter: string): void {
     const entry = this.#filters.get(filter)
-    if (entry !== undefined) entry.state = 'changed'
+    if (entry === undefined) return
+    this.#storeIfChecking(filter, entry)
+    entry.state = 'changed'
   }
 
   async #subscribe(requests: readonly FilterRequest[]): Promise<FilterOutcome[]> {
@@ -368,10 +344,7 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   async #unsubscribe(filters: readonly string[]): Promise<boolean[]> {
-    for (const filter of filters) {
-      this.#markChanged(filter)
-      this.#sender.retained?.pending.willUnsubscribe(filter)
-    }
+    for (const filter of filters) this.#markChanged(filter)
     const known = await this.#services.inbox.unsubscribe(this.#owner, filters)
     this.#client.traffic.unsubscribes[1]! += filters.length
     const gone = filters.filter((filter, i) => known[i] && this.#filters.has(filter))
@@ -425,14 +398,13 @@ export class PersistentSubscriptions implements Subscriptions {
     }
     const owed = owedRetainedOf(subscription)
     const retained = owed && this.#sender.expectRetained(this)
-    const place = retained?.resume(filter, owed!)
+    const place = retained?.resume(filter, owed!.earlierUpTo)
     this.#track(this.#addRoute(filter, options)).then(
       () => {
         this.#openGroup(filter)
-        if (retained === null) this.#confirmRoute(filter, 0)
+        if (retained === null) this.#confirmRoute(filter)
         else {
-          if (owed!.sentUpTo === ALL_TOPICS) retained.pending.confirmWhenFinished(filter)
-          else retained.add(filter, owed!.options, place)
+          retained.add(filter, owed!.options, place)
           retained.finish(place!)
         }
       },
@@ -470,7 +442,7 @@ export class PersistentSubscriptions implements Subscriptions {
       if (session.state === 'closed') await this.#assertSessionExists()
       // Record that the subscription's setup is complete, now that it is in the routing table. If retained messages
       // must be sent first, this is recorded after they are sent instead.
-      if (options.qos === 0 || !getsRetained(request, fresh)) this.#confirmRoute(filter, 1)
+      if (options.qos === 0 || !getsRetained(request, fresh)) this.#confirmRoute(filter)
       this.#openGroup(filter)
       return 0
     } catch (error) {
@@ -484,14 +456,9 @@ export class PersistentSubscriptions implements Subscriptions {
     }
   }
 
-  /**
-   * Confirms a subscription that only needed its route, unless another SUBSCRIBE of its filter is unfinished.
-   * @param ownPlaces 1 if the caller's own SUBSCRIBE has a place, and otherwise 0
-   */
-  #confirmRoute(filter: string, ownPlaces: number): void {
-    const pending = this.#sender.retained?.pending
-    if (pending !== undefined && pending.placesOf(filter) > ownPlaces) pending.confirmWhenFinished(filter)
-    else this.#services.inbox.confirm(this.#owner, [filter])
+  /** Confirms a subscription that only needed its route, as soon as no SUBSCRIBE of its filter is unfinished. */
+  #confirmRoute(filter: string): void {
+    if (!this.#sender.retained?.pending.confirmWhenFinished(filter)) this.#services.inbox.confirm(this.#owner, [filter])
   }
 
   /**
@@ -597,10 +564,12 @@ export class PersistentSubscriptions implements Subscriptions {
     if (this.#client.session.state !== 'open') return
     if (feed !== this.#feed) return this.#sender.deliverEntries(feed, entries, 'shared')
     const { retained, outbound } = this.#sender
-    if (retained !== null)
-      for (const entry of entries) retained.deliverEntry(feed, entry, () => this.#sendWithinWindow(entry))
-    else if (feed.hasPostponed || outbound.hasUnsentRetained) for (const entry of entries) this.#sendWithinWindow(entry)
-    else this.#send(entries)
+    if (retained === null && !feed.hasPostponed && !outbound.hasUnsentRetained) return this.#send(entries)
+    for (const entry of entries) {
+      // The stream can end with any entry.
+      if (this.#sender.retained === null) this.#sendWithinWindow(entry)
+      else this.#sender.retained.deliverEntry(feed, entry, () => this.#sendWithinWindow(entry))
+    }
     this.#hastenConfirmation()
   }
 
@@ -646,18 +615,6 @@ export class PersistentSubscriptions implements Subscriptions {
 
 function byPlace(a: InboxSubscription, b: InboxSubscription): number {
   return (a.owed?.earlierUpTo ?? 0) - (b.owed?.earlierUpTo ?? 0)
-}
-
-/** Returns the stored runs of retained messages in order, each with the filters of its SUBSCRIBE. */
-function runsOf(subscriptions: readonly InboxSubscription[]): (RetainedRun & { filters: string[] })[] {
-  const runs = new Map<number, RetainedRun & { filters: string[] }>()
-  for (const { filter, owed } of subscriptions) {
-    for (const run of owed?.runs ?? []) {
-      if (!runs.has(run.lastSequence)) runs.set(run.lastSequence, { ...run, filters: [] })
-      runs.get(run.lastSequence)!.filters.push(filter)
-    }
-  }
-  return [...runs.values()].sort((a, b) => a.lastSequence - b.lastSequence)
 }
 
 /** Closes the connection of a client whose stored session has ended or now belongs to another connection. */

@@ -644,8 +644,8 @@ export const HARD_PROGRAMS: HardProgram[] = [
       c publish topic=t/a qos=1 retain`,
   },
   {
-    kind: 'duplicate',
-    cause: 'the next connection reads the retained messages of an unfinished SUBSCRIBE from the start',
+    kind: 'missing retained message',
+    cause: 'the next connection does not read the retained messages of an unfinished SUBSCRIBE again',
     program: `
       cluster diskMs=40 queuedRetainedMessagesMax=1
       b publish topic=t/a,t/b,t/f,t/g qos=2 retain count=4
@@ -653,6 +653,36 @@ export const HARD_PROGRAMS: HardProgram[] = [
       a subscribe topic=t/# qos=2
       a sleep ms=100
       a connect session=600`,
+  },
+  {
+    kind: 'missing retained message',
+    cause: 'the next connection skips the retained messages at QoS 0 that were written to a broken one',
+    program: `
+      cluster nodes=3 diskMs=40 clientMs=0.3
+      a connect session=600 at=1
+      a publish topic=t/a,t/b retain count=2
+      a publish topic=t/c qos=1 retain
+      a subscribe topic=t/# qos=1
+      a stop-reads
+      a sleep ms=20
+      a leave how=reset`,
+  },
+  {
+    kind: 'missing retained message',
+    cause: 'a SUBSCRIBE with Retain Handling 1 keeps a repeated one from being stored as pending',
+    program: `
+      cluster queuedRetainedMessagesMax=1
+      a connect session=600
+      a subscribe topic=t/# qos=1
+      a sleep ms=1000
+      b publish topic=t/a,t/b,t/c,t/d,t/e,t/f qos=1 retain count=6
+      a sleep ms=1000
+      a connect session=600 receiveMaximum=1
+      a stop-acks
+      a subscribe topic=t/# qos=1 wait=no
+      a subscribe topic=t/# qos=1 retainHandling=1
+      a sleep ms=200
+      a leave`,
   },
   {
     kind: 'missing retransmission',
@@ -750,8 +780,8 @@ export const HARD_PROGRAMS: HardProgram[] = [
       b connect`,
   },
   {
-    kind: 'duplicate',
-    cause: 'a later SUBSCRIBE with Retain Handling 1 hides how far the retained messages have come',
+    kind: 'missing retained message',
+    cause: 'a later SUBSCRIBE with Retain Handling 1 confirms an unfinished one',
     program: `
       cluster diskMs=40 queuedRetainedMessagesMax=1
       b publish topic=t/a,t/b,t/c,t/d,t/e,t/f qos=2 retain count=6

@@ -1,7 +1,8 @@
 /** A persistent session's SUBSCRIBE whose retained messages take long, because its client is slow or reconnects. */
-import { describe, expect, test } from 'vitest'
+import { beforeAll, describe, expect, test } from 'vitest'
+import type { TenantId } from '../../../src/model/ids.ts'
 import { ConsumerTrial } from './consumer-trial.ts'
-import { connected, numbers, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
+import { connected, numbers, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
 
 describe('a worker without a stated window that subscribes while it has a backlog', () => {
   const BACKLOG = 100
@@ -110,32 +111,36 @@ async function retainStates(trial: ConsumerTrial) {
   const others = topics.filter((topic) => !atQos0.includes(topic))
   await it.world.resolve(Promise.all(others.map((topic) => backEnd.publish(topic, topic, { retain: true }))))
   await trial.wait(500)
-  return { topics, atQos0 }
+  return { topics }
 }
 
-test('the next connection gets the QoS 0 retained messages that the last one has not sent, and no others', async () => {
+/** Resumes the session `c` with a small window. The client acknowledges only its first `acks` messages. */
+async function resume(trial: ConsumerTrial, acks = Number.POSITIVE_INFINITY, machine = trial.follower) {
+  const client = new ScriptedClient(trial.it, machine)
+  client.onPublish = () => {
+    client.acknowledges = client.got.length < acks
+  }
+  const properties = { ...PERSISTENT_SESSION.properties, receiveMaximum: 2 }
+  await trial.it.world.resolve(client.connect('c', { clean: false, properties }))
+  return client
+}
+
+test('each connection gets the retained messages again, until one has acknowledged them all', async () => {
   // A small queue keeps the broker from reading far ahead of the client.
   const trial = await ConsumerTrial.start(1, { queueMessagesMax: 200 })
-  const { it } = trial
-  const { topics, atQos0 } = await retainStates(trial)
-
-  const got: string[] = []
-  for (const acks of [0, 100, Number.POSITIVE_INFINITY]) {
-    const client = new ScriptedClient(it, trial.follower)
-    client.onPublish = () => {
-      client.acknowledges = client.got.length < acks
-    }
-    const properties = { ...PERSISTENT_SESSION.properties, receiveMaximum: 2 }
-    await it.world.resolve(client.connect('c', { clean: false, properties }))
-    if (acks === 0) await it.world.resolve(client.subscribe('state/#', 1))
+  const { topics } = await retainStates(trial)
+  const got: string[][] = []
+  for (const acks of [0, 100, Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY]) {
+    const client = await resume(trial, acks)
+    if (acks === 0) await trial.it.world.resolve(client.subscribe('state/#', 1))
     await trial.wait(3_000)
     client.leave('disconnect')
     await trial.wait(500)
-    got.push(...client.got)
-    expect(got.includes(atQos0.at(-1)!)).toBe(acks > topics.length)
+    got.push(client.got)
   }
-  expect(got.filter((topic) => atQos0.includes(topic))).toEqual(atQos0)
-  expect([...new Set(got)].sort()).toEqual(topics)
+  expect(got[1]).not.toContain(topics.at(-1))
+  expect(got[2]!.toSorted()).toEqual(topics)
+  expect(got[3]).toEqual([])
 })
 
 test.each([
@@ -147,71 +152,147 @@ test.each([
   { unsubscribes: true, rh: 1, isCut: true },
   { unsubscribes: false, rh: 0, isCut: true },
   { unsubscribes: false, rh: 1, isCut: true },
-])(
-  'a reconnect neither skips nor repeats QoS 0 retained messages after a second SUBSCRIBE: %j',
-  async ({ unsubscribes, rh, isCut = false }) => {
-    const trial = await ConsumerTrial.start(1, { queueMessagesMax: 200 })
-    const { it } = trial
-    const { atQos0 } = await retainStates(trial)
-    const resume = async (acks: number) => {
-      const client = new ScriptedClient(it, trial.follower)
-      client.onPublish = () => {
-        client.acknowledges = client.got.length < acks
-      }
-      const properties = { ...PERSISTENT_SESSION.properties, receiveMaximum: 2 }
-      await it.world.resolve(client.connect('c', { clean: false, properties }))
-      return client
+])('a reconnect skips no retained message after a second SUBSCRIBE: %j', async ({ unsubscribes, rh, isCut }) => {
+  const trial = await ConsumerTrial.start(1, { queueMessagesMax: 200 })
+  const { topics } = await retainStates(trial)
+  const first = await resume(trial, 100)
+  await trial.it.world.resolve(first.subscribe('state/#', 1))
+  await trial.wait(3_000)
+  if (unsubscribes) first.send({ cmd: 'unsubscribe', messageId: 999, unsubscriptions: ['state/#'] })
+  if (!isCut) await trial.wait(500)
+  first.send({ cmd: 'subscribe', messageId: 1_000, subscriptions: [{ topic: 'state/#', qos: 1, rh }] })
+  // Otherwise the connection ends before its SUBACK.
+  if (!isCut) await trial.wait(3_000)
+  first.leave('disconnect')
+  await trial.wait(500)
+  const second = await resume(trial)
+  await trial.wait(10_000)
+  expect([...new Set(second.got)].sort()).toEqual(topics)
+})
+
+test('a resumed session that repeats its SUBSCRIBE, adds Retain Handling 1 and leaves gets all retained messages', async () => {
+  const trial = await ConsumerTrial.start()
+  const { topics } = await retainStates(trial)
+  const first = await resume(trial)
+  await trial.it.world.resolve(first.subscribe('state/#', 1))
+  await trial.wait(5_000)
+  first.leave('disconnect')
+
+  const second = await resume(trial, 0)
+  for (const rh of [0, 1])
+    second.send({ cmd: 'subscribe', messageId: 1_000 + rh, subscriptions: [{ topic: 'state/#', qos: 1, rh }] })
+  await trial.wait(1_000)
+  second.leave('disconnect')
+  const third = await resume(trial)
+  await trial.wait(5_000)
+  expect(third.got.toSorted()).toEqual(topics)
+})
+
+describe('with 12,000 retained messages', () => {
+  const topics = numbers(12_000).map((n) => `state/${n.padStart(5, '0')}`)
+  let trial: ConsumerTrial
+  let backEnd: ScriptedClient
+
+  beforeAll(async () => {
+    trial = await ConsumerTrial.start()
+    backEnd = await connected(trial.it, trial.leader, { id: 'back-end' })
+    for (const [i, topic] of topics.entries()) {
+      backEnd.send({ cmd: 'publish', topic, payload: topic, qos: 0, dup: false, retain: true })
+      if (i % 500 === 0) await trial.wait(50)
     }
-    const first = await resume(100)
-    await it.world.resolve(first.subscribe('state/#', 1))
-    await trial.wait(3_000)
-    if (unsubscribes) first.send({ cmd: 'unsubscribe', messageId: 999, unsubscriptions: ['state/#'] })
-    if (!isCut) await trial.wait(500)
-    // With Retain Handling 1, an existing subscription only continues its first read.
-    const before = unsubscribes || rh === 0 ? first.got.length : 0
-    first.send({ cmd: 'subscribe', messageId: 1_000, subscriptions: [{ topic: 'state/#', qos: 1, rh }] })
-    // Otherwise the connection ends before its SUBACK.
-    if (!isCut) await trial.wait(3_000)
-    first.leave('disconnect')
-    await trial.wait(500)
-    const second = await resume(Number.POSITIVE_INFINITY)
-    await trial.wait(10_000)
-    expect([...first.got.slice(before), ...second.got].filter((topic) => atQos0.includes(topic))).toEqual(atQos0)
-  },
-)
+    await trial.wait(2_000)
+  })
+
+  /** Runs `action` while the tenant's rate makes a read of all retained messages take four seconds. */
+  async function slowly(action: () => Promise<void>): Promise<void> {
+    const setRate = (retainMatchesPerSecondMax: number) => {
+      for (const { node } of trial.it.up) node!.settings.set(TENANT as TenantId, { retainMatchesPerSecondMax })
+    }
+    setRate(2_500)
+    await trial.wait(1_000)
+    await action().finally(() => setRate(0))
+  }
+
+  test.each([
+    { session: 'clean', qos: 0, filter: 'state/#' },
+    { session: 'clean', qos: 1, filter: '#' },
+    { session: 'persistent', qos: 1, filter: 'state/#' },
+  ] as const)('commands at QoS $qos wait at most 250 ms behind $filter in a $session session', (each) =>
+    slowly(async () => {
+      const { session, qos, filter } = each
+      const { world } = trial.it
+      const fields = session === 'clean' ? {} : PERSISTENT_SESSION
+      const device = await connected(trial.it, trial.follower, { id: 'device', filters: ['command'], ...fields })
+      const waitedMs: number[] = []
+      device.onPublish = ({ topic, payload }) => {
+        if (topic === 'command') waitedMs.push(world.elapsedMs - Number(String(payload)))
+      }
+      void device.subscribe(filter)
+      for (let messageId = 1; messageId <= 50; messageId++) {
+        const command = { topic: 'command', payload: `${world.elapsedMs}`, properties: { messageExpiryInterval: 2 } }
+        backEnd.send({ cmd: 'publish', ...command, qos, messageId, dup: false, retain: false })
+        await trial.wait(50)
+      }
+      expect(device.got.length).toBeLessThan(topics.length)
+      await trial.wait(300)
+      device.leave('disconnect')
+      expect(waitedMs).toHaveLength(50)
+      // The rest is the time for the message's commit and its transit.
+      expect(Math.max(...waitedMs)).toBeLessThan(250 + 30)
+    }),
+  )
+
+  test.each(['its connection breaks', 'its node is killed'])(
+    'a persistent session gets all of them at QoS 0 although %s',
+    async (id) => {
+      const { it } = trial
+      const first = await connected(it, trial.follower, { id, filters: ['state/#'], ...PERSISTENT_SESSION })
+      await it.world.runUntil(() => first.got.length > 1_000, 10_000)
+      // What the broker writes from now on is lost.
+      first.line.cut(true)
+      await trial.wait(10)
+      if (id === 'its node is killed') it.crash(trial.follower)
+      await trial.wait(id === 'its node is killed' ? 30_000 : 0)
+      const second = await connected(it, trial.leader, { id, ...PERSISTENT_SESSION })
+      await trial.wait(5_000)
+      second.leave('disconnect')
+      expect(first.got.length).toBeLessThan(topics.length / 2)
+      expect(new Set([...first.got, ...second.got]).size).toBe(topics.length)
+    },
+  )
+})
 
 test('a repeated SUBSCRIBE right before a DISCONNECT gets its QoS 0 retained messages on the next connection', async () => {
   const trial = await ConsumerTrial.start()
   const { it } = trial
   const { topics } = await retainStates(trial)
-  const resume = async () => {
+  const resumeLater = async () => {
     await trial.wait(500)
     return connected(it, trial.follower, { id: 'c', ...PERSISTENT_SESSION })
   }
-  const first = await resume()
+  const first = await resumeLater()
   await it.world.resolve(first.subscribe('state/#', 1))
   await trial.wait(5_000)
   first.leave('disconnect')
 
-  const second = await resume()
+  const second = await resumeLater()
   second.send({ cmd: 'subscribe', messageId: 1_000, subscriptions: [{ topic: 'state/#', qos: 1, rh: 0 }] })
   second.leave('disconnect')
-  const third = await resume()
+  const third = await resumeLater()
   await trial.wait(5_000)
   expect(second.got).toEqual([])
   expect(third.got.toSorted()).toEqual(topics)
 })
 
-test('a crash repeats no acknowledged retained message of a SUBSCRIBE that has sent them all', async () => {
+test('a crash repeats no retained message of a SUBSCRIBE whose client has acknowledged them all', async () => {
   const trial = await ConsumerTrial.start()
   const { it } = trial
   const backEnd = await connected(it, trial.leader, { id: 'back-end' })
   await it.world.resolve(Promise.all(['a', 'b'].map((n) => backEnd.publish(`state/${n}`, n, { qos: 2, retain: true }))))
   const first = await connected(it, trial.follower, { id: 'c', ...PERSISTENT_SESSION })
   first.onPublish = ({ payload }) => {
-    first.acknowledges = String(payload) !== 'b'
+    first.acknowledges = String(payload) !== 'live'
   }
-  // The retained messages overtake this one in the queue, so the subscription stays pending until they are acknowledged.
   await it.world.resolve(Promise.all([first.subscribe('state/#', 2), first.publish('state/c', 'live')]))
   await trial.wait(2_000)
   expect(first.got).toEqual(['a', 'b', 'live'])
@@ -221,5 +302,5 @@ test('a crash repeats no acknowledged retained message of a SUBSCRIBE that has s
   const second = new ScriptedClient(it, trial.leader)
   await it.world.resolve(second.connect('c', PERSISTENT_SESSION))
   await trial.wait(5_000)
-  expect(second.got).toEqual(['b'])
+  expect(second.got).toEqual(['live'])
 })

@@ -80,7 +80,7 @@ export function unsubscribe(
 
 export type NoteProgressCommand = Keyed & Fenced & { type: 'note-progress'; filters: readonly FilterProgress[] }
 
-/** Stores how far a connection has come with the retained messages that its subscriptions owe. */
+/** Stores how far a connection has come with the retained messages that its subscriptions owe. Only release 0.8.0 proposes it. */
 export function noteProgress(txn: InboxTxn, command: NoteProgressCommand): Status {
   if (txn.owned(txn.inbox(command.key), command) === null) return 'conflict'
   const prefix = partStart(command.key, command.incarnation, PART_FILTER)

@@ -10,7 +10,9 @@ import type { Fanout } from '../lookup/fanout.ts'
 import type { Publication } from '../publication.ts'
 import type { PublishCompletion } from '../publish-completion.ts'
 import { deliverTo } from './local-targets.ts'
-import type { Subscriber } from './subscriber.ts'
+import { type Subscriber, toTarget } from './subscriber.ts'
+
+const PLAIN = { qos: 0, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const
 
 /** @param publisher is slowed while a broadcast is delivered */
 export function deliverLocal(publication: Publication, fanout: Fanout, publisher?: PublishCompletion): void {
@@ -73,6 +75,11 @@ function sendPlain(
   let taken = 0
   for (let i = 0; i < subscribers.length; i++) {
     const subscriber = subscribers[i]!
+    // The message may have to wait, and an encoded packet cannot expire.
+    if (subscriber.streaming && publication.expirySeconds >= 0) {
+      subscriber.deliver(publication, toTarget(subscriber, PLAIN))
+      continue
+    }
     taken += subscriber.streaming
       ? subscriber.deliverPackets(
           template.buffer.subarray(template.start, template.end),

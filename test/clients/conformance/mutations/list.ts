@@ -277,14 +277,14 @@ const INBOUND: readonly Mutation[] = [
 const RETAINED: readonly Mutation[] = [
   {
     file: 'mqtt/outbound/retained-stream.ts',
-    before: 'const qos = Math.min(message.qos, options.qos) as QoS',
+    before: 'const qos = Math.min(message.qos, job.options.qos) as QoS',
     after: 'const qos = message.qos',
     caughtBy: 'a retained message comes with the lower of its QoS and the granted one',
   },
   {
     file: 'mqtt/outbound/retained-stream.ts',
-    before: 'const isSent = outbound.sendMessage(message, qos, true, ids) // [MQTT-3.3.1-8]: RETAIN is set',
-    after: 'const isSent = outbound.sendMessage(message, qos, false, ids)',
+    before: 'if (!outbound.sendMessage(message, qos, true, ids)) return false // [MQTT-3.3.1-8]: RETAIN is set',
+    after: 'if (!outbound.sendMessage(message, qos, false, ids)) return false',
     caughtBy: 'the last retained message of each topic goes to new subscriptions, with RETAIN',
   },
   {

@@ -296,7 +296,10 @@ export class FakeInbox implements Inbox {
     this.sinks.set(name, sink)
     this.feedOptions.set(name, options)
     return {
-      acknowledge: (sequence) => void this.acknowledged.push(`${name} ${sequence}`),
+      acknowledge: (sequence) => {
+        this.acknowledged.push(`${name} ${sequence}`)
+        options.acknowledged?.(sequence)
+      },
       received: (_sequence, _id, done) => done(null),
       close: () => void this.closed.push(name),
     }

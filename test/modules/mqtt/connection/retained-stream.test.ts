@@ -37,7 +37,7 @@ function queued(inserts: readonly Insert[], sequence: number): FeedEntry[] {
 /** Lets the live messages overtake the retained ones. */
 async function outwait(harness: Harness): Promise<void> {
   await harness.settle()
-  await harness.run(HOLD_MS_MAX)
+  await harness.run(HOLD_MS_MAX + 1)
 }
 
 const olds = (count: number, start = 0) => Array.from({ length: count }, (_, i) => `old ${start + i}`)
@@ -345,7 +345,7 @@ describe('retained messages of a persistent session', () => {
     expect(client.payloads()).toHaveLength(11)
   })
 
-  test('are confirmed once the last one is delivered, before or after its write is acknowledged', async () => {
+  test('are confirmed once the client has acknowledged them, before or after their writes are acknowledged', async () => {
     for (const answeredFirst of [true, false]) {
       const harness = await setup(2)
       const client = await harness.connect({ clientId: 'p', properties: { sessionExpiryInterval: 60 } })
@@ -358,8 +358,29 @@ describe('retained messages of a persistent session', () => {
       harness.inbox.sinks.get('p')!.entries(queued(harness.inbox.inserted, 1))
       harness.inbox.inserts.open()
       await harness.until(() => client.arrived().length === 2)
+      for (const packetId of [3, 2]) {
+        expect(pending()).toBe(true)
+        client.ack('puback', packetId)
+        await harness.settle()
+      }
       expect(pending()).toBe(false)
     }
+  })
+
+  test('at QoS 0 are confirmed only when the socket has taken them', async () => {
+    const harness = await setup(0)
+    harness.retain.topics.set('r/0', messageOf({ topic: 'r/0', payload: 'old', qos: 0, timestamp: 1000 }))
+    const client = await harness.connect({ clientId: 'p', properties: { sessionExpiryInterval: 60 } })
+    const pending = () => harness.inbox.sessions.get('default/p')!.subscriptions.get('r/#')!.pending
+    harness.retain.pages.shut()
+    await subscribe(client, 'r/#', 1)
+    client.transport.stuck = true
+    harness.retain.pages.open()
+    await harness.settle(20)
+    expect(pending()).toBe(true)
+    client.transport.drain()
+    await harness.settle()
+    expect([client.payloads(), pending()]).toEqual([['old'], false])
   })
 
   test('come once for each subscription that asks for them', async () => {
@@ -495,6 +516,11 @@ describe('retained messages of a persistent session', () => {
     harness.inbox.sinks.get('p')!.entries(queued(again, 6))
     await harness.settle()
     expect(client.payloads()).toEqual(['old 4', 'old 0', 'new', 'old 3'])
+    expect(pending()).toEqual([true])
+    for (const packetId of [6, 7, 9]) client.ack('puback', packetId)
+    client.ack('pubrec', 8)
+    client.ack('pubcomp', 8)
+    await harness.settle()
     expect(pending()).toEqual([false])
   })
 })

@@ -1,10 +1,16 @@
 /** The place of a SUBSCRIBE in its connection's output, and the bounds on the wait behind it. */
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
 import { DEFAULT_TENANT } from '../../../../src/model/ids.ts'
 import { thresholds } from '../../../../src/model/thresholds.ts'
 import type { Unsubscribe } from '../../../../src/mqtt/codec/index.ts'
-import { HOLD_MS_MAX, HOLD_TOTAL_MS_MAX, SendOrder, UNQUEUED } from '../../../../src/mqtt/outbound/send-order.ts'
+import {
+  HOLD_MS_MAX,
+  HOLD_TOTAL_MS_MAX,
+  OTHERS_HOLD_MS_MAX,
+  SendOrder,
+  UNQUEUED,
+} from '../../../../src/mqtt/outbound/send-order.ts'
 import { unlimitedAccount } from '../memory/accounts.ts'
 import { Harness, type HarnessOptions } from './harness.ts'
 import { holdRoutes, subscribeOf } from './held-routes.ts'
@@ -224,8 +230,40 @@ test.each([
 ])('after a read of %i ms, the client has %j', async (ms, expected) => {
   const { harness, client, read } = await startWithSlowRead()
   await harness.run(ms)
+  // This runs the other timers of the same instant.
+  await harness.run(0)
   await read()
   expect(client.payloads()).toEqual(expected)
+})
+
+test.each([
+  ['another subscription', 'b', 'b'],
+  ['an overlapping subscription', '+', 'a'],
+])('a message of %s ends the wait within 250 ms', async (_, filter, topic) => {
+  const { harness, client, routes, publish } = await start()
+  client.send(subscribeOf(1, filter))
+  await routes.commitAll()
+  harness.retain.pages.shut()
+  client.send(subscribeOf(2, 'a'))
+  await routes.commitAll()
+  await publish('a', 'first')
+  await publish(topic, 'second')
+  await harness.run(OTHERS_HOLD_MS_MAX - 1)
+  expect(client.payloads()).toEqual([])
+  await harness.run(1)
+  expect(client.payloads()).toEqual(['first', 'second'])
+})
+
+test.each([0, 1] as const)('a message at QoS %i expires while it is held', async (qos) => {
+  const { harness, client, publish, read } = await startWithSlowRead()
+  for (const messageExpiryInterval of [2, 60])
+    await publish('a', `${messageExpiryInterval} s`, { qos, properties: { messageExpiryInterval } })
+  const { now } = harness.clock
+  vi.spyOn(harness.clock, 'now').mockImplementation(() => now.call(harness.clock) + 2_500)
+  await read()
+  const last = client.arrived().findLast((packet) => packet.type === 'publish')!
+  expect(client.payloads()).toEqual(['stored', 'early', 'late', '60 s'])
+  expect(last.properties.messageExpiryInterval).toBe(58)
 })
 
 test.each([
@@ -233,7 +271,7 @@ test.each([
   [1_000_000, HOLD_TOTAL_MS_MAX],
 ])('%i retained messages that are sent meanwhile extend the wait to %i ms', async (count, ms) => {
   const { harness } = await start()
-  const order = new SendOrder(harness.clock, 1_000, unlimitedAccount())
+  const order = new SendOrder(harness.clock, 1_000, unlimitedAccount(), () => false)
   const place = order.begin(false)
   order.locate(place, 0)
   order.acknowledge(place)
@@ -248,7 +286,7 @@ test.each([
 
 test('a SUBSCRIBE that finishes before its lookup still stands between the earlier and the later entries', async () => {
   const { harness } = await start()
-  const order = new SendOrder(harness.clock, 1_000, unlimitedAccount())
+  const order = new SendOrder(harness.clock, 1_000, unlimitedAccount(), () => false)
   const place = order.begin(false)
   order.addFilter(place, 'a')
   order.acknowledge(place)

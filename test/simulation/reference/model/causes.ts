@@ -1,10 +1,11 @@
 /** Finds the ways in which the model could have sent each message that a client received. */
 import { comesFirst, type Published, precedes } from './events.ts'
-import { type Arrival, endingMs } from './history.ts'
+import { type Arrival, type Connection, endingMs, patienceOf } from './history.ts'
 import { mayBeDropped, mayNotBeRetained, NOT_RETAINED } from './limits.ts'
 import { isSame, type Run } from './run.ts'
 import { type Copy, copyFor, isShared, liveCopy, matches, matching, retainedCopy, wantsRetained } from './session.ts'
 import type { Change, State, Subscriber } from './subscriber.ts'
+import { arrivesByMs } from './waiting.ts'
 
 export interface Cause {
   message: Published
@@ -85,12 +86,20 @@ function retainedCauses(run: Run, subscriber: Subscriber, arrival: Arrival, mess
     if (!subscriber.statesBefore(change).some((state) => wantsRetained(state, subscription))) return []
     if (isReplacedBefore(run, message, change)) return []
     const copy = retainedCopy(subscription, message)
-    // The retained messages of a SUBSCRIBE were in flight if its connection has ended, and QoS 1 allows a repeat.
     // They are also sent again if a full queue has dropped one of them.
-    const isRepeat = line !== arrival.connection && (copy.qos === 1 || mayBeDropped(run, subscriber, change, copy.qos))
+    const isRepeat =
+      line !== arrival.connection &&
+      (mayBePending(run, subscriber, change, arrival.connection) || mayBeDropped(run, subscriber, change, copy.qos))
     const slot = `retained ${i} ${isRepeat ? [arrival.connection.sentMs, arrival.dup] : ''}`
     return { message, way: 'retained', change, copy, slot, isRepeat }
   })
+}
+
+/** A SUBSCRIBE above QoS 0 starts over on each connection, until one has lasted long enough to acknowledge its messages. */
+function mayBePending(run: Run, subscriber: Subscriber, { subscription, sentMs }: Change, next: Connection): boolean {
+  const finishedMs = arrivesByMs(run, subscriber, sentMs, 1) + patienceOf(run.history)
+  const hasFinished = (each: Connection) => each.sentMs < next.sentMs && endingMs(run.history, each) > finishedMs
+  return subscription!.qos > 0 && !subscriber.connections.some(hasFinished)
 }
 
 /** Whether another message had surely replaced a retained one when the SUBSCRIBE took effect. */

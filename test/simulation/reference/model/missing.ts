@@ -3,7 +3,7 @@ import { type Cause, type Delivery, isMember, isReplacedBefore } from './causes.
 import { comesFirst, type Event, mayReorderBatch, type Published, precedes } from './events.ts'
 import { type Arrival, type Connection, endingMs, patienceOf } from './history.ts'
 import { mayBeDropped, mayGroupDrop, mayNotBeRetained, mayWaitForQuota, NOT_RETAINED } from './limits.ts'
-import { BATCH_REORDERED, disorderOf, mayPass, POSTPONED, QOS0_PASSES, WAITS_FOR_QUOTA } from './order.ts'
+import { BATCH_REORDERED, disorderOf, mayPass, POSTPONED, QOS0_PASSES, READ_AGAIN, WAITS_FOR_QUOTA } from './order.ts'
 import { isSame, nameOf, type Run } from './run.ts'
 import { copyFor, isShared, liveCopy, matches, matching, wantsRetained } from './session.ts'
 import type { Change, State, Subscriber } from './subscriber.ts'
@@ -185,7 +185,14 @@ function isValueMissing(
   if (run.excuse(DROPPED, Math.max(...levels) > 0 && mayBeDropped(run, subscriber, change, 1))) return false
   // A newer value at QoS 0 can be lost with the connection too.
   const endMs = endingMs(run.history, change.line as Connection)
-  const isStored = Math.min(...levels) > 0 && !values.some((each) => each.qos === 0 && each.sentMs < endMs)
+  // A later connection that gets one retained message of the SUBSCRIBE gets them all, whatever their QoS.
+  const isReadAgain = deliveries.some(
+    ({ connection, causes }) =>
+      connection !== change.line && isOpen(connection) && causes.every((cause) => cause.change === change),
+  )
+  const isStored =
+    (isReadAgain && !run.history.isAnyBroker) ||
+    (Math.min(...levels) > 0 && !values.some((each) => each.qos === 0 && each.sentMs < endMs))
   const isServed = (state: State) => isMember(subscription.filter)(state) && (state.isOnline || isStored)
   const subscribed = { ...change, sentMs: change.sentMs + 1e-7 }
   const untilMs = subscriber.passesUntilMs(subscribed, isServed)
@@ -200,6 +207,9 @@ export function checkRetransmissions(run: Run, subscriber: Subscriber, deliverie
     if (qos === 0 || acknowledgedMs < Infinity || causes.some(({ way }) => isShared(way))) continue
     if (connection === last || !isOpen(last) || !subscriber.continues(connection, last)) continue
     if (subscriber.arrivals.some((each) => each.atMs > delivery.atMs && isSame(each, delivery))) continue
+    // A retained message is not retransmitted after a newer message on its topic.
+    const isOvertaken = subscriber.arrivals.some((each) => each.connection === last && each.topic === delivery.topic)
+    if (run.excuse(READ_AGAIN, isOvertaken && causes.some(({ way }) => way === 'retained'))) continue
     if (
       !run.excuse(
         EXPIRED,

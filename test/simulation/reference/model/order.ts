@@ -12,6 +12,7 @@ const ESTIMATE_MIN = 4
 
 /** This is a fault unless the broker has reached a limit at which it stops reading the subscriber's connection. */
 export const PASSES_UNREAD = 'QoS 0 message before one that waits for an unread acknowledgement'
+export const READ_AGAIN = 'retained messages read again after a reconnect'
 const AFTER_NEWER = 'retained message after a newer one'
 
 const CONCURRENT = 'concurrent publishes in different orders'
@@ -53,7 +54,9 @@ export function checkOrder(run: Run, subscriber: Subscriber, deliveries: Deliver
   for (const [i, first] of deliveries.entries()) {
     for (const second of deliveries.slice(i + 1)) {
       const sentMs = Math.min(...second.causes.map(({ message }) => message.firstSentMs))
-      const faults = first.causes.flatMap((a) => second.causes.map((b) => faultOf(run, subscriber, a, b, second)))
+      const faults = first.causes.flatMap((a) =>
+        second.causes.map((b) => faultOf(run, subscriber, a, b, first, second)),
+      )
       const queued = { qos: second.qos, sentMs }
       if (faults.includes(null)) continue
       // A retained message that a newer one has passed must be skipped, although MQTT does not demand that.
@@ -82,7 +85,14 @@ function backlogFromMs({ subscribers }: Run, { connection, atMs }: Arrival): num
 }
 
 /** Returns what is wrong if a subscriber gets `a` before `b`, or null. */
-function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause, second: Delivery): string | null {
+function faultOf(
+  run: Run,
+  subscriber: Subscriber,
+  a: Cause,
+  b: Cause,
+  first: Delivery,
+  second: Delivery,
+): string | null {
   const isOneTopic = a.message.topic === b.message.topic
   const isOneMessage = isSame(a.message, b.message) && a.message.sentMs === b.message.sentMs
   if (a.way === 'live' && b.way === 'live') return liveFaultOf(run, a, b)
@@ -105,6 +115,7 @@ function faultOf(run: Run, subscriber: Subscriber, a: Cause, b: Cause, second: D
     if (isOneMessage) return 'live message again as a retained one'
     // The subscriber may get a newer value than that of the moment of its SUBSCRIBE.
     if (run.excuse('retained value newer than its SUBSCRIBE', !precedes(b.message, b.change!))) return null
+    if (run.excuse(READ_AGAIN, b.isRepeat === true && first.connection !== second.connection)) return null
     // A full queue leaves a retained message to the next connection.
     if (run.excuse(POSTPONED, mayBeDropped(run, subscriber, b.change!, b.copy.qos))) return null
     if (run.excuse('retained message in flight after an UNSUBSCRIBE', hasLostPlace(subscriber, b.change!, second)))
