@@ -30,7 +30,8 @@ describe.skipIf(!hasHelm && !process.env.CI)('a chart without a certificate', ()
     const { listeners } = parse(release.get('ConfigMap/flockmq').data['flockmq.yml']).mqtt
     for (const name of ['tcp', 'ws']) expect(listeners[name]).toMatchObject({ enabled: true, host: '127.0.0.1' })
     const { volumes } = release.get('StatefulSet/flockmq').spec.template.spec
-    expect(volumes).toContainEqual({ name: 'tls', secret: { secretName: 'flockmq-generated-tls' } })
+    const items = ['tls.crt', 'tls.key'].map((key) => ({ key, path: key }))
+    expect(volumes).toContainEqual({ name: 'tls', secret: { secretName: 'flockmq-generated-tls', items } })
 
     const same = await upgrade(release, { service })
     for (const key of [CERTIFICATE, 'StatefulSet/flockmq']) expect(same.get(key)).toEqual(release.get(key))

@@ -207,7 +207,12 @@ spec:
         {{- range $volume, $secretName := $tlsSecrets }}
         {{- if $secretName }}
         - name: {{ $volume }}
+          {{- if and (eq $volume "tls") (eq (include "flockmq.tlsMode" $) "generated") }}
+          # Only the chart needs the CA's key.
+          secret: { secretName: {{ quote $secretName }}, items: [ { key: tls.crt, path: tls.crt }, { key: tls.key, path: tls.key } ] }
+          {{- else }}
           secret: { secretName: {{ quote $secretName }} }
+          {{- end }}
         {{- end }}
         {{- end }}
         {{- range $values.extraVolumes }}
