@@ -7,14 +7,18 @@ import type { OidcOptions } from './options.ts'
 
 export type Claims = Readonly<Record<string, unknown>>
 
-/** A caller, with the value of the roles claim that gave it its role. */
 export interface Person extends ApiCaller {
+  /** The claim `sub`. Unlike the name, it is unique and never changes. */
+  subject: string
+  /** The value of the roles claim that gave the role. */
   grantedBy: string
 }
 
 /** Keeps a person's name apart from those of API tokens, which cannot contain a colon. */
-const NAME_PREFIX = 'oidc:'
+export const NAME_PREFIX = 'oidc:'
 const NAME_CHARS_MAX = 190
+/** OpenID Connect Core, section 2. */
+const SUBJECT_CHARS_MAX = 255
 
 /** The refusal of a person whom the provider has identified. */
 export class NoRole extends BrokerError {
@@ -32,9 +36,10 @@ export function readPerson(given: Claims, options: OidcOptions): Person | NoRole
   // Many providers let people enter any address.
   const claims = String(given.email_verified) === 'true' ? given : { ...given, email: undefined }
   const name = nameOf(claims, options)
+  const subject = String(claims.sub).slice(0, SUBJECT_CHARS_MAX)
   const values = namesAt(claims, rolesClaim)
   const clusterWide = highestRole(values, options.roles)
-  if (clusterWide !== null) return { name, tenant: null, ...clusterWide }
+  if (clusterWide !== null) return { name, subject, tenant: null, ...clusterWide }
   const ofTenant = highestRole(values, options.tenantRoles)
   if (ofTenant === null || tenantClaim === null) {
     return claimAt(claims, rolesClaim) === undefined
@@ -43,7 +48,7 @@ export function readPerson(given: Claims, options: OidcOptions): Person | NoRole
   }
   const [tenant, ...others] = [claimAt(claims, tenantClaim)].flat()
   const text = typeof tenant === 'string' || typeof tenant === 'number' ? String(tenant) : ''
-  if (others.length === 0 && isTenantName(text)) return { name, tenant: text as TenantId, ...ofTenant }
+  if (others.length === 0 && isTenantName(text)) return { name, subject, tenant: text as TenantId, ...ofTenant }
   return new NoRole(name, `the claim "${tenantClaim}" must contain exactly one valid tenant name`)
 }
 

@@ -19,6 +19,8 @@ export interface OidcContext extends ProviderContext {
 /** Limits the calls to the provider that unauthenticated requests can cause. A sign-in has two steps. */
 const STEPS_PER_SECOND = 20
 const RECHECK_MS = 500
+/** A token with an unknown key waits for the provider's keys, and stays in memory even if its sender disconnects. */
+const TOKEN_CHARS_MAX = 16_384
 
 /** Implements `api.oidc`: the console's sign-in, its sessions, and the provider's access tokens. */
 export class Oidc implements OidcLogins {
@@ -77,6 +79,7 @@ export class Oidc implements OidcLogins {
   async #verifyAccessToken(token: string): Promise<Login | string> {
     const { audience } = this.#options
     if (audience === null) return 'access tokens are accepted only with api.oidc.audience'
+    if (token.length > TOKEN_CHARS_MAX) return `the token has more than ${TOKEN_CHARS_MAX} characters`
     const verified = await this.#provider.verify(token, audience)
     if (typeof verified === 'string') return verified
     const { claims, expiresMs, signer } = verified

@@ -3,7 +3,7 @@ import { BrokerError } from '../../base/errors.ts'
 import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
-import { RECORD_LIMITS, type RecordKey, type StoredRecord } from '../../kv/records/index.ts'
+import { RECORD_LIMITS, type RecordKey, type RecordWrite, type StoredRecord } from '../../kv/records/index.ts'
 import { isTenantName, type TenantId } from '../../model/ids.ts'
 import { SESSION_TOKEN_PREFIX } from '../../rpc/access/api-access.ts'
 import { digestOf } from '../../rpc/access/token-table.ts'
@@ -22,6 +22,8 @@ const SYNCS_PER_SECOND = 50
 interface Session extends Person {
   issuer: string
   createdMs: number
+  /** Keeps a session from becoming valid again when `sessionSeconds` is raised. */
+  expiresMs: number
 }
 
 /**
@@ -46,11 +48,13 @@ export class Sessions {
     const { tenant, ...stored } = person
     const bytes = Buffer.concat([randomBytes(RANDOM_BYTES), Buffer.from(tenant ?? '')])
     const token = SESSION_TOKEN_PREFIX + bytes.toString('base64url')
-    const session = { ...stored, issuer: this.#options.issuer, createdMs: Math.floor(this.#clock.now()) }
+    const { issuer, sessionSeconds } = this.#options
+    const createdMs = Math.floor(this.#clock.now())
+    const session = { ...stored, issuer, createdMs, expiresMs: createdMs + sessionSeconds * 1000 }
     await this.#records.sync()
     await this.#records.write([
       { ...keyOf(token)!, value: Buffer.from(JSON.stringify(session)) },
-      ...this.#displacedBy(person).map(({ table, tenant, name }) => ({ table, tenant, name, value: null })),
+      ...this.#displacedBy(person).map(deletionOf),
     ])
     return token
   }
@@ -86,28 +90,42 @@ export class Sessions {
     return isGranted ? session : 'api.oidc has changed since the session began'
   }
 
-  #hasExpired({ createdMs }: Session): boolean {
-    return this.#clock.now() >= createdMs + this.#options.sessionSeconds * 1000
+  #hasExpired({ createdMs, expiresMs }: Session): boolean {
+    return this.#clock.now() >= Math.min(expiresMs, createdMs + this.#options.sessionSeconds * 1000)
   }
 
-  #displacedBy({ name, tenant }: Person): StoredRecord[] {
-    const scan = {
-      table: 'markers',
-      tenant: tenant ?? '',
-      prefix: RECORD_PREFIX,
-      limit: RECORD_LIMITS.pageMax,
-    } as const
-    const newestFirst = this.#records.scan(scan).records.toSorted((a, b) => b.version - a.version)
+  #displacedBy({ subject, tenant }: Person): StoredRecord[] {
+    const newestFirst = sessionsIn(this.#records, tenant).toSorted((a, b) => b.version - a.version)
     const displaced: StoredRecord[] = []
     let kept = 1
     let own = 1
     for (const record of newestFirst) {
       const session = decode(record)
-      if (this.#hasExpired(session) || (session.name === name && ++own > PERSON_SESSIONS_MAX) || ++kept > SESSIONS_MAX)
-        displaced.push(record)
+      const isSurplus = session.subject === subject && ++own > PERSON_SESSIONS_MAX
+      if (this.#hasExpired(session) || isSurplus || ++kept > SESSIONS_MAX) displaced.push(record)
     }
     return displaced.slice(1 - RECORD_LIMITS.batchMax)
   }
+}
+
+/** Ends the sessions of the person with this name, and returns their number. It works without `api.oidc`. */
+export async function endSessionsOf(records: RecordStore, tenant: string | null, name: string): Promise<number> {
+  await records.sync()
+  const writes = sessionsIn(records, tenant)
+    .filter((record) => decode(record).name === name)
+    .map(deletionOf)
+  for (let i = 0; i < writes.length; i += RECORD_LIMITS.batchMax)
+    await records.write(writes.slice(i, i + RECORD_LIMITS.batchMax))
+  return writes.length
+}
+
+function sessionsIn(records: RecordStore, tenant: string | null): StoredRecord[] {
+  return records.scan({ table: 'markers', tenant: tenant ?? '', prefix: RECORD_PREFIX, limit: RECORD_LIMITS.pageMax })
+    .records
+}
+
+function deletionOf({ table, tenant, name }: RecordKey): RecordWrite {
+  return { table, tenant, name, value: null }
 }
 
 function keyOf(token: string): RecordKey | null {

@@ -320,7 +320,7 @@ function tokenRoutes(tokens: Tokens) {
     route(`DELETE ${prefix}/tokens/{name}`, {
       role: 'admin',
       tag: 'tokens',
-      summary: `Delete ${one}, and end its open streams.`,
+      summary: `Delete ${one}, and end its open streams. The name oidc:NAME ends that person's console sessions.`,
       result: schemas.DELETED,
       handle: ({ params }) => tokens.delete(params.tenant ?? null, params.name).then(() => ({ deleted: params.name })),
     }),

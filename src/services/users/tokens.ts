@@ -2,6 +2,8 @@ import { randomBytes, timingSafeEqual } from 'node:crypto'
 import type { Static } from '@sinclair/typebox'
 import type { Output } from '../../api/schema.ts'
 import { decodeToken, encodeToken, type Token, validateName } from '../../auth/builtin/records.ts'
+import { NAME_PREFIX as PERSON_PREFIX } from '../../auth/oidc/claims.ts'
+import { endSessionsOf } from '../../auth/oidc/sessions.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -115,7 +117,15 @@ export class Tokens implements StoredTokens {
     throw new BrokerError('CONFLICT', `A token "${name}" already exists ${scopeOf(tenant)}`)
   }
 
+  /** Deletes a stored token, or the console sessions of a person who has signed in with OpenID Connect. */
   async delete(tenant: string | null, name: string): Promise<void> {
+    if (name.startsWith(PERSON_PREFIX)) {
+      if ((await endSessionsOf(this.#records, tenant, name)) > 0) return
+      throw new BrokerError(
+        'NOT_FOUND',
+        `${JSON.stringify(name.slice(0, 200))} has no console session ${scopeOf(tenant)}`,
+      )
+    }
     validateName('token name', name)
     const key = { table: 'tokens', tenant: tenant ?? '', name } as const
     await this.#records.sync()

@@ -12,6 +12,7 @@ import { BrokerError } from '../../../src/base/errors.ts'
 import { loadConfig } from '../../../src/config/index.ts'
 import type { AuditedCall } from '../../../src/rpc/access/audit.ts'
 import { maskTokens } from '../../../src/rpc/access/token-masking.ts'
+import { Tokens } from '../../../src/services/users/tokens.ts'
 import { MemoryRecords } from '../../support/memory-records.ts'
 import { AUDIENCE, CLIENT_SECRET, TestProvider } from '../../support/oidc-provider.ts'
 import { realScheduler } from '../../support/scheduler.ts'
@@ -188,6 +189,27 @@ describe('a session', () => {
     expect(await one.whoami(session)).toMatchObject({ status: 401, detail: 'Invalid token: the session has expired' })
   })
 
+  test('does not return when its lifetime is raised', async () => {
+    const { signIn, clock, startNode } = await startScene()
+    const session = (await signIn('alice')).token
+    clock.nowMs += 8 * HOUR_MS
+    expect((await (await startNode({ sessionSeconds: '86400' })).whoami(session)).detail).toContain('has expired')
+  })
+
+  test("ends when an admin of its scope deletes its person's name", async () => {
+    const { one, signIn, records, clock } = await startScene()
+    const sessions: string[] = []
+    for (const login of ['alice', 'alice', 'bob']) sessions.push((await signIn(login)).token)
+    const statuses = () => Promise.all(sessions.map(async (each) => (await one.whoami(each)).status))
+    const tokens = new Tokens(records, clock)
+    await expect(tokens.delete('acme', 'oidc:alice@example.com')).rejects.toThrow('no console session in tenant')
+    await expect(tokens.delete(null, 'oidc:alice')).rejects.toThrow('no console session')
+    await tokens.delete(null, 'oidc:alice@example.com')
+    expect(await statuses()).toEqual([401, 401, 200])
+    await tokens.delete('acme', 'oidc:bob')
+    expect(await statuses()).toEqual([401, 401, 401])
+  })
+
   test('is not called invalid by a node whose replica lags', async () => {
     const { one, signIn, records } = await startScene()
     const session = (await signIn('alice')).token
@@ -199,13 +221,20 @@ describe('a session', () => {
     expect(await one.whoami(session)).toMatchObject({ status: 200 })
   })
 
-  test("displaces its person's oldest ones and the expired ones, but no other tenant's", async () => {
+  test("displaces its person's oldest ones and the expired ones, but no namesake's and no other tenant's", async () => {
     const [records, clock] = [new MemoryRecords(), new ManualClock()]
     const sessions = new Sessions(optionsOf(), records, clock)
-    const create = (name: string) => sessions.create({ name, role: 'admin', tenant: null, grantedBy: 'platform' })
+    const create = (subject: string) =>
+      sessions.create({ name: 'alice', subject, role: 'admin', tenant: null, grantedBy: 'platform' })
     const others = [
       await create('other'),
-      await sessions.create({ name: 'alice', role: 'operate', tenant: tenant('acme'), grantedBy: 'customer' }),
+      await sessions.create({
+        name: 'alice',
+        subject: 'alice',
+        role: 'operate',
+        tenant: tenant('acme'),
+        grantedBy: 'customer',
+      }),
     ]
     const own: string[] = []
     for (let i = 0; i < 22; i++) own.push(await create('alice'))
@@ -240,6 +269,7 @@ describe('an access token', () => {
       [{ exp: undefined }, 401, '"exp"'],
       [{ sub: undefined }, 401, '"sub"'],
       [{ cnf: { jkt: 'thumbprint' } }, 401, 'bound to a key'],
+      [{ padding: 'x'.repeat(16_384) }, 401, 'more than 16384 characters'],
       [{ realm_access: undefined }, 403, 'the provider sent no claim "realm_access.roles"'],
     ] as const) {
       const response = await one.whoami(await provider.sign({ ...STAFF, ...claims }))
