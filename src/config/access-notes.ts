@@ -3,7 +3,7 @@ import { DEFAULT_ROLE } from '../auth/builtin/records.ts'
 import { servesHttp, usesWebSocket } from '../mqtt/listener/types.ts'
 import { sslPolicyOf } from '../postgres-client/postgres.ts'
 import { authProviders, usesAuth } from './auth-providers.ts'
-import { generatesToken, requiresGrpcTls, servesLocalPagesOnly } from './authentication-keys.ts'
+import { authenticationKeys, generatesToken, requiresGrpcTls, servesLocalPagesOnly } from './authentication-keys.ts'
 import type { Config } from './schema.ts'
 
 /**
@@ -17,8 +17,10 @@ export function findAccessNotes(config: Config, tokenFile: string): string[] {
       `api: requires a token, because clients must log in. The node generates one in "${join(resolve(config.node.data), tokenFile)}", where commands find it. ` +
         'Send it from other programs, or set api.token, or api.insecure: true for an open API',
     )
-    if (config.cluster.secret.length === 0 && config.rpc.tls.cert === null && !config.cluster.insecure)
-      notes.push('cluster: any program on this machine can join as a node, which needs no token. Set cluster.secret')
+  }
+  const admitsAnyNode = config.cluster.secret.length === 0 && config.rpc.tls.cert === null && !config.cluster.insecure
+  if (admitsAnyNode && authenticationKeys(config).length > 0) {
+    notes.push('cluster: any program on this machine can join as a node, which needs no login or token. Set cluster.secret')
   }
   if (requiresGrpcTls(config) && (config.rpc.tls.cert === null || config.rpc.encryption === 'mixed')) {
     notes.push('rpc: a gRPC client on another host needs TLS to send a token, because api.tls is set')

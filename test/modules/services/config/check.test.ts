@@ -90,7 +90,7 @@ plugins: { auth: file, authFile: { path: ~/users.txt, acl: ~/acl.yml } }
 `
   expect(await check(yaml)).toEqual({
     code: 0,
-    stdout: expect.stringMatching(/^The configuration is valid\.\nnote: rpc: .* needs TLS .*\n$/),
+    stdout: expect.stringMatching(/^The configuration is valid\.\nnote: cluster: .*\nnote: rpc: .* needs TLS .*\n$/),
     stderr: expect.stringMatching(/^flockmq: warning: api\.token: is shorter .*\n$/),
   })
   expect(existsSync(join(home, 'new'))).toBe(false)
