@@ -20,7 +20,9 @@ export function findAccessNotes(config: Config, tokenFile: string): string[] {
   }
   const admitsAnyNode = config.cluster.secret.length === 0 && config.rpc.tls.cert === null && !config.cluster.insecure
   if (admitsAnyNode && authenticationKeys(config).length > 0) {
-    notes.push('cluster: any program on this machine can join as a node, which needs no login or token. Set cluster.secret')
+    notes.push(
+      'cluster: any program on this machine can join as a node, which needs no login or token. Set cluster.secret',
+    )
   }
   if (requiresGrpcTls(config) && (config.rpc.tls.cert === null || config.rpc.encryption === 'mixed')) {
     notes.push('rpc: a gRPC client on another host needs TLS to send a token, because api.tls is set')

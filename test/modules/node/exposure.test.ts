@@ -243,7 +243,10 @@ test.each([
     'plugins.auth=file plugins.authFile.path=u plugins.authFile.guests=anonymous api.token=t cluster.secret=s',
     [/^mqtt\.listeners\.ws: /],
   ],
-  ['plugins.auth=builtin api.token=t api.tls.cert=c api.tls.key=k cluster.secret=s', [/^rpc: .* needs TLS/, /^roles: /]],
+  [
+    'plugins.auth=builtin api.token=t api.tls.cert=c api.tls.key=k cluster.secret=s',
+    [/^rpc: .* needs TLS/, /^roles: /],
+  ],
   ['plugins.auth=builtin api.token=t api.tls.cert=c api.tls.key=k rpc.encryption=off cluster.secret=s', [/^roles: /]],
   ['mqtt.listeners.ws.type=http', [/^mqtt\.listeners\.ws: .*Host header/]],
   [
