@@ -39,13 +39,7 @@ import { ORIGINS, type Origin, type OriginName } from './origins.ts'
 import { asOrdinary, ownerOf } from './owned-prefixes.ts'
 import { Publication, type PublicationSource, packetBytes } from './publication.ts'
 import type { PublishAuthorizer } from './publish-authorizer.ts'
-import {
-  type Deferral,
-  endWith,
-  PublishCompletion,
-  type PublishContext,
-  type Published,
-} from './publish-completion.ts'
+import { type Deferral, endWith, PublishCompletion, type PublishContext, type Published } from './publish-completion.ts'
 import { Retainer } from './retain/retainer.ts'
 import type { ReservedPrefix, Sent, StoringPrefix } from './rows.ts'
 import { RuleRunner, type RuleRunnerParts } from './rules/rule-runner.ts'

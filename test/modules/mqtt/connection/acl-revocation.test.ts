@@ -47,7 +47,7 @@ test.each([
   const client = await harness.connect({ ...wish, username: 'alice' })
   expect([await client.subscribe(filter, 1), await client.subscribe('b', 1)]).toEqual([1, 1])
   const filters = () =>
-    harness.server.sessions.subscriptions('default' as never, 'p', () => {})!.map((each) => each.filter)
+    harness.server.sessions.subscriptions('default' as never, 'p')!.map((each) => each.filter)
   const become = async (allowed: readonly string[]) => {
     change('alice', allowed)
     await harness.world.run(1000)
