@@ -46,8 +46,7 @@ test.each([
   const harness = await new Harness({ auth }).start()
   const client = await harness.connect({ ...wish, username: 'alice' })
   expect([await client.subscribe(filter, 1), await client.subscribe('b', 1)]).toEqual([1, 1])
-  const filters = () =>
-    harness.server.sessions.subscriptions('default' as never, 'p')!.map((each) => each.filter)
+  const filters = () => harness.server.sessions.subscriptions('default' as never, 'p')!.map((each) => each.filter)
   const become = async (allowed: readonly string[]) => {
     change('alice', allowed)
     await harness.world.run(1000)
