@@ -77,7 +77,7 @@ async function fill(publisher: MqttClient, padding = 0): Promise<string[]> {
 
 test('a limit comes from the user, or else from its first role that has it', async () => {
   const { api } = await tenantWith({}, { connectionsMax: 3 })
-  expect(await api('PUT', 'roles/default', { limits: { queueMessagesMax: 9 } })).toMatchObject({ initial: true })
+  expect(await api('PUT', 'roles/default', { limits: { queueMessagesMax: 9 } })).toMatchObject(ALLOW_ALL)
   expect((await api('GET', 'users/u')).effectiveLimits).toEqual({ connectionsMax: 3, queueMessagesMax: 9 })
   await api('PUT', 'roles/a', { limits: { queueMessagesMax: 1, connectionsMax: 1 } })
   await api('PUT', 'roles/a', { rules: [] })
