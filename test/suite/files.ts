@@ -196,6 +196,7 @@ export const SIMULATIONS: readonly string[] = [
   'modules/stream/store/stamps',
   'modules/stream/store/store',
   'modules/tenant/count-quotas',
+  'simulation/reference/against/release',
   'simulation/reference/checker',
   'simulation/stores/power-loss',
   'simulation/stores/simulation',

@@ -49,8 +49,9 @@ export function waitsOf({ history, labels }: Outcome): Map<string, Wait> {
 function liveWait(run: Run, subscriber: Subscriber, message: Published, label: Label): Wait[] {
   if (!subscriber.changes.some(({ subscription }) => subscription && matches(subscription.filter, message.topic)))
     return []
-  const untilMs = subscriber.passesUntilMs(message, (state) => liveCopy(state, message) !== null)
-  if (untilMs < message.lastSentMs) return []
+  const isServed = (state: State) => liveCopy(state, message) !== null
+  if (!subscriber.statesSince(message, message.lastSentMs).every(isServed)) return []
+  const untilMs = subscriber.passesUntilMs(message, isServed)
   const arrival = subscriber.arrivals.find((each) => isSame(each, message))
   const what = message.origin === 'will' ? 'will' : 'message'
   const measured = deliveryWait(run, subscriber, message.lastSentMs, untilMs, arrival)

@@ -36,6 +36,8 @@ export interface Published extends Message, Event {
   isRefusable: boolean
   /** True if it may have waited for space in a queue or for its PUBREL, so that later requests of its connection could pass it. */
   mayWait: boolean
+  /** True if it would surely have happened, had its connection not ended under a rate. */
+  mayBeDroppedForRate?: boolean
   /** Its place among its publisher's messages. A will is between those of two connections. */
   turnMs: number
   /** True for a will that keeps its place among all its client's messages. It does so only at `quorum-sync`. */
@@ -101,7 +103,9 @@ function published(history: History, line: Connection | Batch, request: Publish)
   // With a lower durability, an acknowledgement promises the delivery, but not that it has happened.
   const durability = isHttp ? 'quorum-sync' : (history.settings.durability ?? 'quorum-sync')
   const isDone = result === 'accepted' && delayMs === 0 && durability === 'quorum-sync' && message.qos > 0
-  const isSure = result === 'accepted' || (!isHttp && message.qos === 0 && wasRead(history, line, request.sentMs))
+  const isRead = !isHttp && message.qos === 0 && wasRead(history, line, request.sentMs)
+  const mayBeDroppedForRate = isRead && mayDropForRate(history, line, request.sentMs)
+  const isSure = result === 'accepted' || (isRead && !mayBeDroppedForRate)
   return {
     ...message,
     topic,
@@ -121,6 +125,7 @@ function published(history: History, line: Connection | Batch, request: Publish)
     happens: result === 'refused' ? 'never' : isSure ? 'surely' : 'perhaps',
     isRefusable: delayMs === 0 && message.qos > 0 && durability !== 'none',
     mayWait: awaitsRelease || (!isHttp && message.qos > 0 && history.settings.queueDropPolicy === 'refuse'),
+    mayBeDroppedForRate,
     turnMs: request.sentMs,
     keepsTurn: false,
   }
@@ -150,21 +155,19 @@ export function awaitedMs(history: History, connection: Connection, happens: Eve
   return Math.min(...wills.map(({ lastSentMs }) => lastSentMs), ...publishes.map(({ sentMs }) => sentMs))
 }
 
-function mayDropForRate(history: History, connection: Connection): boolean {
+function mayDropForRate(history: History, connection: Connection, sentMs: number): boolean {
   const { inboundMessagesPerSecondMax, persistentFanoutBytesPerSecondMax } = history.settings
   if ((inboundMessagesPerSecondMax ?? persistentFanoutBytesPerSecondMax) === undefined) return false
   if (endingMs(history, connection) === Infinity) return false
+  // Other packets may pass a publish that waits for a rate, but a later publish may not.
+  if (connection.requests.some((later) => later.type === 'publish' && later.sentMs > sentMs && later.result !== null))
+    return false
   const stopMs = maintenanceMs(history, connection.node, { fromMs: connection.sentMs, untilMs: Infinity })
   return stopMs < Infinity || awaitedMs(history, connection, ['surely', 'perhaps']) < Infinity
 }
 
 /** Whether a packet without a response cannot have been lost with its connection. */
 function wasRead(history: History, connection: Connection, sentMs: number): boolean {
-  // Other packets may pass a publish that waits for a rate.
-  if (mayDropForRate(history, connection))
-    return connection.requests.some(
-      (later) => later.type === 'publish' && later.sentMs > sentMs && later.result !== null,
-    )
   if (endingMs(history, connection) === Infinity || isOrderly(history, connection)) return true
   return connection.requests.some((later) => later.sentMs > sentMs && later.result !== null)
 }

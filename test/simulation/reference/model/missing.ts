@@ -31,10 +31,11 @@ const unexplained = ({ arrivals }: Subscriber, deliveries: Delivery[]): Arrival[
 
 export function checkLive(run: Run, subscriber: Subscriber, deliveries: Delivery[]): void {
   const live = deliveries.filter(({ causes }) => causes.some(({ way }) => way === 'live'))
-  for (const message of certain(run)) {
+  for (const message of run.messages.filter((each) => each.happens === 'surely' || each.mayBeDroppedForRate)) {
     if (live.some((each) => isSame(each, message))) continue
     const copies = subscriber.statesMet(spanOf(message)).map((state) => liveCopy(state, message))
     if (copies.includes(null)) continue
+    if (run.excuse('dropped under a rate after its connection ended', message.happens !== 'surely')) continue
     const qos = Math.max(...copies.map((copy) => copy!.qos))
     const dueMs = arrivesByMs(run, subscriber, message.lastSentMs, qos)
     if (unexplained(subscriber, deliveries).some((each) => isSame(each, message))) continue
