@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest'
-import { encodeUser } from '../../../src/auth/builtin/records.ts'
+import { encodeRole, encodeUser } from '../../../src/auth/builtin/records.ts'
 import { hashPasswordForMosquitto } from '../../../src/auth/password.ts'
 import { clusterTolerance } from '../../../src/services/overview/placement.ts'
 import { fewerInCi } from '../../suite/long.ts'
+import { ALLOW_ALL } from '../../support/roles.ts'
 import { moveVoter } from './move-voter.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
@@ -40,7 +41,8 @@ async function addUser(it: BrokerWorld, machines: Machine[], name: string): Prom
     clientId: null,
     createdMs: 0,
   })
-  await it.world.resolve(machines[0]!.node!.ranges.records.write([user]))
+  const role = encodeRole({ tenant: TENANT, name: 'default', ...ALLOW_ALL })
+  await it.world.resolve(machines[0]!.node!.ranges.records.write([role, user]))
   for (const { node } of machines) await it.world.resolve(node!.ranges.records.sync())
 }
 

@@ -183,5 +183,5 @@ test('a node whose copy of the metadata lags records no check for a gate that ma
   expect(mutate).not.toHaveBeenCalled()
   state.revision = 7
   await world.resolve(recordChecks(settings))
-  expect(mutate).toHaveBeenCalledTimes(4)
+  expect(mutate).toHaveBeenCalledTimes(5)
 })
