@@ -85,7 +85,9 @@ function retainedWaits(run: Run, subscriber: Subscriber): Wait[] {
 
 /** The time for which the subscriber was offline or stalled does not count. */
 function deliveryWait(run: Run, subscriber: Subscriber, sentMs: number, untilMs: number, arrival?: Arrival) {
-  const endMs = arrival?.atMs ?? untilMs
+  const { leftMs, closedMs } = subscriber.connections.at(-1)!
+  // A session that is offline at the end may still have the message in its queue.
+  const endMs = arrival?.atMs ?? Math.min(untilMs, leftMs, closedMs)
   if (endMs === Infinity) return { endMs, ms: Infinity, hasArrived: false }
   let ms = 0
   let presentMs = sentMs
