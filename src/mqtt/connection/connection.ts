@@ -313,8 +313,13 @@ export class Connection
       output.writeAhead(this.#pingResponses(ahead))
     const bytes = ahead.bytes + 2 * ahead.pings + this.#reader.bufferedBytes
     ahead.wantsMore = !ahead.hasEnded && bytes < Math.min(this.#readAheadBytesMax, this.memory.shareBytes)
-    if (ahead.wantsMore) this.#transport.resume()
-    else this.#transport.pause()
+    if (ahead.wantsMore) return this.#transport.resume()
+    this.#transport.pause()
+    if (!ahead.hasEnded && this.#holdsWillForRate) this.#transport.probe?.()
+  }
+
+  get #holdsWillForRate(): boolean {
+    return this.waitsForRate && this.#client.willDelaySeconds !== null
   }
 
   get #readAheadBytesMax(): number {
@@ -461,7 +466,7 @@ export class Connection
 
   /** A rate delays no will, so the end of the input is applied immediately if it is behind publishes that wait for one. */
   #endForWill(): void {
-    if (!this.#open || !this.waitsForRate || this.#client.willDelaySeconds === null) return
+    if (!this.#open || !this.#holdsWillForRate) return
     const ahead = this.#ahead
     if (this.#ending?.cause === 'withdrawal' || ahead?.isDisconnected) return
     if (this.#ending !== null) this.endNow()

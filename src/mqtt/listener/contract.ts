@@ -45,6 +45,8 @@ export interface Transport {
    */
   pause(): void
   resume(): void
+  /** Closes the transport if the peer has reset the connection, even during a pause. It sends nothing. */
+  probe?(): void
   /**
    * Sends the pending output and `buffer`, and then closes the connection. If closing does not finish within a timeout,
    * the connection is destroyed. Input that arrives meanwhile is discarded, unless the caller sets {@link onData}

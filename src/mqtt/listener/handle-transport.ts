@@ -121,6 +121,12 @@ export class HandleTransport extends SocketTransport {
     return this.#lastReadBytes < smallReadBuffer.length || this.readsLittle ? smallReadBuffer : readBuffer
   }
 
+  /** An empty write fails after a reset, and the rest of the input is then still read. */
+  override probe(): void {
+    if (this.#hasSocket) super.probe()
+    else this.write(Buffer.alloc(0))
+  }
+
   override destroy(): void {
     if (this.#hasSocket) super.destroy()
     else this.#close(null)

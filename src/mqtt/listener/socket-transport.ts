@@ -6,6 +6,7 @@
  */
 
 import type { Socket } from 'node:net'
+import { isReset } from '../../base/io/node-internals/handles.ts'
 import { LINGER_MS, type Transport } from './contract.ts'
 import { tlsDrainOf } from './tls-drain.ts'
 
@@ -70,6 +71,10 @@ export class SocketTransport implements Transport {
   resume(): void {
     this.#paused = false
     this.flow()
+  }
+
+  probe(): void {
+    if (isReset(this.#socket!)) this.destroy()
   }
 
   end(buffer?: Buffer, lingerMs = LINGER_MS): void {

@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net'
 import type { WebSocket } from 'ws'
+import { isReset } from '../../base/io/node-internals/handles.ts'
 import { LINGER_MS, type Transport } from './contract.ts'
 import { tlsDrainOf } from './tls-drain.ts'
 import { WsFrames } from './ws-frames.ts'
@@ -93,6 +94,10 @@ export class WsTransport implements Transport {
     queueMicrotask(() => {
       if (!this.#paused && !this.#ended) this.#closed()
     })
+  }
+
+  probe(): void {
+    if (this.#wsClosed || isReset(this.#socket)) this.destroy()
   }
 
   end(buffer?: Buffer): void {

@@ -182,6 +182,12 @@ export function peerOf(handle: Handle): { address: string; port: number } {
   return peer
 }
 
+/** Whether a TCP or TLS socket has lost its peer, even if input is still unread. False if that cannot be told. */
+export function isReset(socket: Socket): boolean {
+  const handle = (socket as unknown as { _handle?: Handle | null })._handle
+  return (handle?.getpeername?.({ address: '', port: 0 }) ?? 0) < 0
+}
+
 /**
  * Returns the result of the latest socket read: the number of bytes, or a negative libuv error code. End of stream
  * counts as an error. Call it only inside the `onread` callback.

@@ -65,3 +65,16 @@ test('a process that is short of memory reads less ahead', async () => {
   expect(await pingBehind(100, options)).toBe(true)
   expect(await pingBehind(300, options)).toBe(false)
 })
+
+test('a will does not wait for a rate if the reset is behind more than is read ahead', async () => {
+  const harness = await new Harness({ settings: { publishesPerSecondMax: 20 } }).start()
+  const will = { topic: 'state', payload: Buffer.from('offline'), qos: 0, retain: false, properties: {} } as const
+  const client = await harness.connect({ will })
+  for (let i = 0; i < 3_000; i++) client.publish('t', Buffer.alloc(KIB))
+  await harness.pass(2_000)
+  // As on a socket, only a probe reveals the reset.
+  Object.assign(client.transport, { probe: () => setImmediate(() => client.transport.close(new Error('reset'))) })
+  await harness.pass(1_000)
+  expect(harness.eventsOf('message.dropped')).toMatchObject([{ detail: { reason: 'rate' } }])
+  expect(harness.server.connections).toBe(0)
+})
