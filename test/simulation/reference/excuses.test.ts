@@ -50,6 +50,22 @@ test.each([
   expect(report.excusedByChecker).toEqual(counts)
 })
 
+test.each([
+  ['its last publish', 2, [], ['dropped under a rate after its connection ended']],
+  ['a publish before one that arrived', 1, [expect.stringContaining('missing')], []],
+])('under a rate, a connection that has a successor loses %s', async (_, index, kinds, excuses) => {
+  const { history } = await run(`
+    tenant inboundMessagesPerSecondMax=10
+    s subscribe topic=t/a
+    c publish topic=t/a count=3
+    c leave
+    c connect
+    c publish topic=t/b qos=1`)
+  history.connections[0]!.arrivals.splice(index, 1)
+  const verdict = check(history)
+  expect([verdict.differences.map(({ kind }) => kind), verdict.excuses]).toEqual([kinds, excuses])
+})
+
 test('a star in a topic is the number of the message', async () => {
   const { history, labels } = await run('a publish topic=t/r/* qos=1 retain count=2')
   const { arrivals } = history.connections.at(-1)!

@@ -5,6 +5,7 @@ import { BrokerError } from '../../../src/base/errors.ts'
 import type { TenantId } from '../../../src/model/ids.ts'
 import { MqttServiceClient } from '../../../src/mqtt/client.ts'
 import { ClientQueue } from '../../../src/mqtt/inbound/client-queue.ts'
+import { fromMessageJson } from '../../../src/mqtt/message-json.ts'
 import { type MqttServiceParts, MqttServiceServer } from '../../../src/mqtt/server.ts'
 import { MQTT_SERVICE } from '../../../src/mqtt/service.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
@@ -354,7 +355,34 @@ test('PUBRELs behind a waiting publish count against the bound of the queue', as
   expect(completed).toBe(3_000)
 })
 
-// This stops a node, so it comes last.
+// The last tests each stop a node.
+test('a stop refuses the calls that wait for a rate', async () => {
+  const { tenant, client } = await tenantWith({ retainSetsPerSecondMax: 1 })
+  const watcher = await client('other', { filters: ['#'] })
+  const machine = it.machines[2]!
+  const { settings, clock, services } = machine.node!
+  const publisher = new ApiPublisher({ ...services.parts, settings, clock, packetBytesMax: MIB })
+  // A call that has not waited is refused when it arrives, so these first wait for something else.
+  const release = services.parts.router.calls.hold(tenant, 'api\0calls', () => {})
+  const outcomes: string[] = []
+  for (const payload of numbers(100))
+    publisher.publish(tenant, fromMessageJson({ topic: 't', payload, qos: 1, retain: true, clientId: 'api' })).then(
+      () => outcomes.push(payload),
+      ({ code }: BrokerError) => outcomes.push(code),
+    )
+  release()
+  await it.world.run(2_000)
+  expect(outcomes).toEqual(watcher.got)
+  const startMs = it.world.elapsedMs
+  await it.stop(machine)
+  expect(it.world.elapsedMs - startMs).toBeLessThan(10_000)
+  expect(watcher.got.length).toBeLessThan(10)
+  const refusals = numbers(100 - watcher.got.length).fill('QUOTA_EXCEEDED')
+  expect(outcomes.toSorted()).toEqual([...watcher.got, ...refusals])
+  it.start(machine)
+  await it.untilReady()
+})
+
 test('a stop lifts no rate, so unacknowledged publishes push no acknowledged one out of a queue', async () => {
   const settings = { publishesPerSecondMax: 0, inboundMessagesPerSecondMax: 100, queueMessagesMax: 10_000 }
   const { client, watcher, drops } = await tenantWith(settings)

@@ -78,10 +78,11 @@ const isOneSeries = (a: Published, b: Published): boolean =>
 
 export function messagesOf(history: History): Published[] {
   const messages = [
-    ...history.connections.flatMap((line) => [
-      ...line.requests.flatMap((request) => (request.type === 'publish' ? published(history, line, request) : [])),
-      ...willOf(history, line),
-    ]),
+    ...history.connections.flatMap((line) => {
+      const ratedMs = ratedAfterMs(history, line)
+      const publishes = line.requests.filter((request) => request.type === 'publish')
+      return [...publishes.map((request) => published(history, line, request, ratedMs)), ...willOf(history, line)]
+    }),
     ...history.batches.flatMap((line) => line.requests.map((request) => published(history, line, request))),
   ].sort((a, b) => a.sentMs - b.sentMs)
   for (const repeat of messages) {
@@ -94,7 +95,7 @@ export function messagesOf(history: History): Published[] {
   return messages
 }
 
-function published(history: History, line: Connection | Batch, request: Publish): Published {
+function published(history: History, line: Connection | Batch, request: Publish, ratedMs = Infinity): Published {
   const { message, completedMs } = request
   const awaitsRelease = history.isAnyBroker && message.qos === 2
   const result = awaitsRelease && completedMs === undefined ? null : request.result
@@ -104,7 +105,7 @@ function published(history: History, line: Connection | Batch, request: Publish)
   const durability = isHttp ? 'quorum-sync' : (history.settings.durability ?? 'quorum-sync')
   const isDone = result === 'accepted' && delayMs === 0 && durability === 'quorum-sync' && message.qos > 0
   const isRead = !isHttp && message.qos === 0 && wasRead(history, line, request.sentMs)
-  const mayBeDroppedForRate = isRead && mayDropForRate(history, line, request.sentMs)
+  const mayBeDroppedForRate = isRead && request.sentMs > ratedMs
   const isSure = result === 'accepted' || (isRead && !mayBeDroppedForRate)
   return {
     ...message,
@@ -155,15 +156,19 @@ export function awaitedMs(history: History, connection: Connection, happens: Eve
   return Math.min(...wills.map(({ lastSentMs }) => lastSentMs), ...publishes.map(({ sentMs }) => sentMs))
 }
 
-function mayDropForRate(history: History, connection: Connection, sentMs: number): boolean {
+/** Returns the time after which a connection's publishes may have been dropped for a rate, or Infinity. */
+function ratedAfterMs(history: History, connection: Connection): number {
   const { inboundMessagesPerSecondMax, persistentFanoutBytesPerSecondMax } = history.settings
-  if ((inboundMessagesPerSecondMax ?? persistentFanoutBytesPerSecondMax) === undefined) return false
-  if (endingMs(history, connection) === Infinity) return false
-  // Other packets may pass a publish that waits for a rate, but a later publish may not.
-  if (connection.requests.some((later) => later.type === 'publish' && later.sentMs > sentMs && later.result !== null))
-    return false
+  if ((inboundMessagesPerSecondMax ?? persistentFanoutBytesPerSecondMax) === undefined) return Infinity
+  if (endingMs(history, connection) === Infinity) return Infinity
   const stopMs = maintenanceMs(history, connection.node, { fromMs: connection.sentMs, untilMs: Infinity })
-  return stopMs < Infinity || awaitedMs(history, connection, ['surely', 'perhaps']) < Infinity
+  if (stopMs === Infinity && awaitedMs(history, connection, ['surely', 'perhaps']) === Infinity) return Infinity
+  // The drop leaves no gap, so it begins after the last publish that has had a response or has arrived.
+  const arrived = new Set(history.connections.flatMap(({ arrivals }) => arrivals.map(({ payload }) => payload)))
+  // Deletions look alike, and a message at QoS 1 or 2 may have arrived as its retransmission.
+  const wasRouted = ({ result, message: { qos, payload } }: Publish) =>
+    result !== null || (qos === 0 && payload !== '' && arrived.has(payload))
+  return connection.requests.findLast((each) => each.type === 'publish' && wasRouted(each))?.sentMs ?? -Infinity
 }
 
 /** Whether a packet without a response cannot have been lost with its connection. */
