@@ -3,6 +3,7 @@ import { FRAME_READY, FrameReader } from '../../../../src/mqtt/codec/index.ts'
 import { READ_AHEAD_BYTES_MAX } from '../../../../src/mqtt/connection/connection.ts'
 import { ReadAhead } from '../../../../src/mqtt/connection/read-ahead.ts'
 import { bytes } from '../codec/bytes.ts'
+import { identityOf } from '../session/values.ts'
 import { Harness, type HarnessOptions } from './harness.ts'
 
 test.each([
@@ -76,5 +77,6 @@ test('a will does not wait for a rate if the reset is behind more than is read a
   Object.assign(client.transport, { probe: () => setImmediate(() => client.transport.close(new Error('reset'))) })
   await harness.pass(1_000)
   expect(harness.eventsOf('message.dropped')).toMatchObject([{ detail: { reason: 'rate' } }])
-  expect(harness.server.connections).toBe(0)
+  expect([harness.server.connections, harness.metric('flockmq_mqtt_held_bytes')]).toEqual([0, 0])
+  expect(harness.quotas.of(identityOf().tenant).readAheadBytes).toBe(0)
 })
