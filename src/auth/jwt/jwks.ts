@@ -32,8 +32,12 @@ const KEYS_MAX = 1000
 const WAITING_MAX = 1024
 
 /** The tokens that wait for a fetch which has not begun. */
-interface NextFetch extends PromiseWithResolvers<void> {
-  waiting: number
+class NextFetch {
+  waiting = 0
+  resolve!: () => void
+  readonly promise = new Promise<void>((resolve) => {
+    this.resolve = resolve
+  })
 }
 
 /**
@@ -96,7 +100,7 @@ export class RemoteKeys implements KeySource {
   }
 
   async newKeysFor(header: JWTHeaderParameters, wait?: LoginWait): Promise<readonly Key[]> {
-    const next = (this.#next ??= { waiting: 0, ...Promise.withResolvers<void>() })
+    const next = (this.#next ??= new NextFetch())
     // These errors concern one login, so they have a type that the circuit breaker ignores.
     if (next.waiting === WAITING_MAX)
       throw new InvalidPluginResponse('Cannot verify the token: its key is unknown, and too many such tokens wait')

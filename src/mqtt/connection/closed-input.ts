@@ -71,8 +71,10 @@ export class ClosedInput {
   read(transport: Transport | null, wasPaused: boolean): void {
     const ahead = this.#ahead!
     const { clock, defer } = this.#services
-    const { promise, resolve } = Promise.withResolvers<boolean>()
-    this.restRead = promise
+    let resolve!: (isDisconnected: boolean) => void
+    this.restRead = new Promise((settle) => {
+      resolve = settle
+    })
     if (transport === null || ahead.hasEnded) return resolve(ahead.isDisconnected)
     this.isReading = true
     const done = () => {

@@ -22,7 +22,9 @@ export class PendingFilters {
   }
 
   begin(filter: string): void {
-    this.#filters.getOrInsert(filter, { unfinished: 0, mark: 'unchanged' }).unfinished++
+    const pending = this.#filters.get(filter) ?? { unfinished: 0, mark: 'unchanged' }
+    pending.unfinished++
+    this.#filters.set(filter, pending)
   }
 
   end(filter: string): void {

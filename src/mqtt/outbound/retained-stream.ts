@@ -263,12 +263,12 @@ export class RetainedStream {
   }
 
   /** Whether one of these held topics belongs to another subscription than the one that is being served. */
-  #holdsOthers(place: Place, topics: IteratorObject<string>): boolean {
+  #holdsOthers(place: Place, topics: Iterable<string>): boolean {
     const job = this.#queued.firstJob ?? this.#blocked.peek()?.job ?? this.#current
     const served = new Set(job === null ? place.filters : [job.filter])
     const isOther = new FilterIndex<boolean>()
     for (const { filter } of this.#filters.list()) if (!isShared(filter)) isOther.add(filter, !served.has(filter))
-    return topics.some((topic) => {
+    return [...topics].some((topic) => {
       const matches = isOther.match(topic)
       return matches.length === 0 || matches.some((each) => each.has(true))
     })
@@ -364,8 +364,11 @@ export class RetainedStream {
       this.#next.delete(job.filter)
       this.#current = job
       if (Math.min(finished, this.#next.size) > thresholds.filtersAheadMax) crossed('filtersAheadMax')
-      for (const later of this.#next.values().take(Math.min(finished++, thresholds.filtersAheadMax)))
+      let ahead = Math.min(finished++, thresholds.filtersAheadMax)
+      for (const later of this.#next.values()) {
+        if (ahead-- === 0) break
         if (this.#isWanted(later)) this.#scanOf(later).readAhead()
+      }
       try {
         await this.#stream(job)
       } catch (error) {

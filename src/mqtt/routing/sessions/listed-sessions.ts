@@ -16,7 +16,8 @@ export class ListedSessions implements UnlistedSessions {
 
   /** Returns one object for each list, so that the messages of a broadcast share its walk. */
   static of(sessions: readonly MatchedInbox[]): ListedSessions {
-    return sorted.getOrInsertComputed(sessions, () => new ListedSessions(sessions))
+    if (!sorted.has(sessions)) sorted.set(sessions, new ListedSessions(sessions))
+    return sorted.get(sessions)!
   }
 
   private constructor(sessions: readonly MatchedInbox[]) {

@@ -59,7 +59,8 @@ export class CallQueues {
     const released = new Wait('earlier-connection', (resume) => void (release = resume))
     const key = keyOf(tenant, clientId)
     const hold = { awaited }
-    const holds = this.#holds.getOrInsert(key, new Set()).add(hold)
+    const holds = this.#holds.get(key) ?? new Set()
+    this.#holds.set(key, holds.add(hold))
     this.#queueOf(key).push({ attempt: () => (holds.has(hold) ? released : null) })
     return () => {
       if (!holds.delete(hold)) return
