@@ -81,11 +81,11 @@ export class ListenerAuth implements ClientAuth {
 
   /**
    * A provider that this node no longer uses has handed its users over, as after an import. Sessions of open listeners
-   * name no provider.
+   * name no provider, so a verified user of that name takes them. A client of an open listener only claims its name.
    */
   isOtherProvider({ provider }: LoginIdentity, source: string): boolean {
     const stored = decodeSessionOrigin(source).provider
-    return provider !== undefined && stored !== provider && this.#options.providers.named(stored) !== undefined
+    return stored !== provider && this.#options.providers.named(stored) !== undefined
   }
 
   authenticate(request: AuthRequest, wait?: LoginWait): AuthResult | Promise<AuthResult> {

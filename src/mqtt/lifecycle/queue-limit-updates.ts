@@ -22,7 +22,9 @@ export function sessionLimitsOf(
   atMs: number,
 ): InboxLimits {
   const limits = queueLimitsOf(session.settings!)
-  if (inbox.acceptsQueueUpkeep && session.agreement!.expirySeconds > 0)
+  const { expirySeconds, cleanStart } = session.agreement!
+  // The origin also names the provider of the session's user. A resumed session holds messages even without an expiry.
+  if (inbox.acceptsQueueUpkeep && (expirySeconds > 0 || !cleanStart))
     limits.origin = { source: auth.offlineLimits?.sourceOf(socket.listener, session.identity!) ?? '', atMs }
   return limits
 }

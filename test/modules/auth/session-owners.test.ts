@@ -123,6 +123,21 @@ test("a stored user does not get the session of a token's user of the same name,
   await expectBacklog('namesake', await token('alice', 'namesake'), true)
 })
 
+test("a client of an open listener does not get a verified user's session by claiming its name", async () => {
+  await leaveBacklog('claimed', user('alice'))
+  for (const clean of [true, false])
+    expect(await codeOf('claimed', { ...anonymous(), username: 'alice', clean })).toBe(0x87)
+  await expectBacklog('claimed', user('alice'), true)
+})
+
+test("a session that was resumed without an expiry is not discarded by another provider's user", async () => {
+  const login = await token('alice', 'draining')
+  await leaveBacklog('draining', login)
+  const owner = await expectBacklog('draining', { ...login, properties: { sessionExpiryInterval: 0 } }, true)
+  expect(await codeOf('draining', { ...user('alice'), clean: true })).toBe(0x87)
+  await owner.publish('still', 'connected')
+})
+
 test('new credentials for a bound id, and the first user of an anonymous client, inherit the queue', async () => {
   await leaveBacklog('rotating', user('blue'))
   await expectBacklog('rotating', user('green', second), false)

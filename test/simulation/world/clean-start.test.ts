@@ -1,17 +1,32 @@
 import { expect, test } from 'vitest'
+import { encodeRole, encodeUser } from '../../../src/auth/builtin/records.ts'
+import { generateSecret } from '../../../src/auth/generated-secret.ts'
+import { ALLOW_ALL } from '../../support/roles.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
 
+const { password, passwordHash } = generateSecret()
+const login = (username: string) => ({ username, password: Buffer.from(password) })
+
 /** The client `c` has an offline session with one queued message, and n3 is cut off. */
-async function withIsolatedNode() {
+async function withIsolatedNode(auth: 'none' | 'builtin' = 'none') {
   const it = new BrokerWorld({ seed: 1, nodes: 3 })
   const { world, machines } = it
+  it.auth = auth
   for (const machine of machines) it.start(machine)
   await it.untilReady()
   await world.run(10_000)
-  const first = await connected(it, machines[0]!, { id: 'c', filters: ['t'], ...PERSISTENT_SESSION })
+  const owner = auth === 'none' ? {} : login('owner')
+  if (auth === 'builtin') {
+    const user = { tenant: 'default', passwordHash, roles: [], disabled: false, clientId: null, createdMs: 0 }
+    const users = ['owner', 'other'].map((name) => encodeUser({ name, ...user }))
+    const role = encodeRole({ tenant: 'default', name: 'default', ...ALLOW_ALL })
+    await world.resolve(machines[0]!.node!.ranges.records.write([role, ...users]))
+    await world.run(1_000)
+  }
+  const first = await connected(it, machines[0]!, { id: 'c', filters: ['t'], ...owner, ...PERSISTENT_SESSION })
   first.line.cut()
-  const publisher = await connected(it, machines[0]!, { id: 'p' })
+  const publisher = await connected(it, machines[0]!, { id: 'p', ...owner })
   expect((await world.resolve(publisher.publish('t', 'queued'))).code).toBe(0)
   const isolated = machines[2]!
   it.isolate(isolated)
@@ -39,4 +54,15 @@ test('a client that asks to resume is refused without a quorum, even with no ses
   expect(await world.resolve(next.connect('c', { clean: false }))).toMatchObject({ code: 0, present: true })
   await world.runUntil(() => next.got.length > 0, 5_000)
   expect(next.got).toEqual(['queued'])
+})
+
+test("a Clean Start that was accepted without a quorum never discards another user's messages", async () => {
+  const { it, world, isolated } = await withIsolatedNode('builtin')
+  const other = await connected(it, isolated, { id: 'c', protocolVersion: 4, ...login('other') })
+  other.line.cut()
+  it.heal()
+  await world.run(20_000)
+  const owner = await connected(it, isolated, { id: 'c', ...login('owner'), ...PERSISTENT_SESSION })
+  await world.run(1_000)
+  expect(owner.got).toEqual(['queued'])
 })
