@@ -98,7 +98,9 @@ class TokenAccount {
     // Most names in a token are not the broker's. Without them, more tokens share a compiled ACL.
     const roles = this.#roles.filter((name) => this.#accounts.hasRole(this.#tenant, name))
     if (roles.length === 0) return new UserRules(ENABLED, NOTHING, limits)
-    const policy = this.#policies.of(roles) ?? (lacksPermissions ? NOTHING : null)
+    // Only the former full access of the role `default` has no ACL.
+    const granting = lacksPermissions ? roles.filter((name) => this.#policies.of([name]) !== null) : roles
+    const policy = granting.length === 0 ? NOTHING : this.#policies.of(granting)
     return new UserRules(ENABLED, policy, this.#policies.limitsOf({ roles, ...(limits && { limits }) }))
   }
 }

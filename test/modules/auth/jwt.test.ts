@@ -204,6 +204,16 @@ describe('stored roles', () => {
     expect((await connect()).allowed()).toEqual(allowed)
   })
 
+  test.each(['auditor', 'viewer'])(
+    'give a token without its permissionsClaim only the role %s, if it also names the former default',
+    async (role) => {
+      const { setRole, connect } = scene({ permissionsClaim: 'acl' })
+      await setRole('default', 'allow', '#', { initial: true })
+      await setRole(role, 'allow', 'a')
+      expect((await connect([role, 'default'])).allowed()).toEqual(['a'])
+    },
+  )
+
   test('supply the limits that the token does not set', async () => {
     const { setRole, connect } = scene({ limitsClaim: 'limits' })
     const { identity } = await connect(['viewer'], { limits: { queueMessagesMax: 5 } })
