@@ -1,3 +1,4 @@
+import { DEFAULT_ROLE } from '../auth/builtin/records.ts'
 import { providerNames } from '../auth/provider-names.ts'
 import type { Config, ListenerConfig } from './schema.ts'
 
@@ -36,6 +37,14 @@ export function listenerProviders(
   plugins: Pick<Config['plugins'], 'auth'>,
 ): string[] {
   return providerNames(auth ?? plugins.auth)
+}
+
+/** Whether a client can get the role `default` without a stored user, by a JWT or a certificate. */
+export function hasUnstoredUsers(config: Config): boolean {
+  const listeners = Object.values(config.mqtt.listeners)
+  return (
+    usesAuth(config, 'jwt') || listeners.some(({ tls }) => tls.roleFromCert !== 'none' || tls.certRole === DEFAULT_ROLE)
+  )
 }
 
 /** True if any provider compares passwords with hashes. */

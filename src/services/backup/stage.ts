@@ -101,6 +101,8 @@ export interface RestoreParts extends ExportParts {
   settings: Pick<SettingsSource, 'of' | 'layers' | 'resolve'>
   timeline: { closeGaps(): Promise<void> }
   firstUserKeys: readonly FirstUserKey[]
+  /** Whether a client can get the role `default` without a stored user. */
+  hasUnstoredUsers: boolean
 }
 
 export interface BackupScope {

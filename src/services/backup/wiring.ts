@@ -1,7 +1,7 @@
 import { FIRST_USER_MARKER, firstUserKeys } from '../../auth/builtin/first-user.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { isStateful } from '../../cluster/roles.ts'
-import { usesAuth } from '../../config/auth-providers.ts'
+import { hasUnstoredUsers, usesAuth } from '../../config/auth-providers.ts'
 import type { ConnectorControl } from '../../connectors/contract.ts'
 import { version } from '../../node/version.ts'
 import type { NodeParts } from '../../node/wiring/parts.ts'
@@ -54,6 +54,7 @@ export function wireRestore(node: NodeParts & { connectors: { control: Connector
       firstUserKeys: (parts.firstUser === undefined ? [] : firstUserKeys(parts.firstUser)).filter(
         (key) => key.table === 'users' || !node.config.roles.some((role) => keyOfRole(role) === keyOfRole(key)),
       ),
+      hasUnstoredUsers: hasUnstoredUsers(node.config),
       routes,
       connectors: node.connectors.control,
     },

@@ -13,7 +13,6 @@ import { SCHEMA } from '../../config/schema.ts'
 import { CONNECTOR_KIND } from '../../connectors/manager/records.ts'
 import { GROUP_KIND } from '../../groups/records.ts'
 import type { CatalogEntry, CatalogKind } from '../../kv/catalog/kind.ts'
-import { sectionOf } from '../../kv/files/records.ts'
 import type { MetaState } from '../../kv/meta/index.ts'
 import { RECORD_LIMITS, type RecordPosition, type RecordReader } from '../../kv/records/index.ts'
 import { DEFAULT_TENANT, type TenantId } from '../../model/ids.ts'
@@ -21,8 +20,7 @@ import { NO_SIZE_LIMIT } from '../../model/stream-size-limit.ts'
 import { STREAM_KIND } from '../../stream/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { CONFIGURED_SECTION, RULES_SECTION, readableRules, tenantOf } from '../rules/records.ts'
-import { TENANTS_KIND } from '../tenants/file-fields.ts'
-import { TENANT_SECTION } from '../tenants/records.ts'
+import { tenantsWithSettings } from '../tenants/file-fields.ts'
 import type { ExportedConfig } from './routes.ts'
 
 /** Maximum definitions of all kinds in one export, which is formatted in one step. */
@@ -80,10 +78,9 @@ class ConfigExport {
 
   #tenants(): Values {
     const { state, settings } = this.#sources
-    const stored = [TENANT_SECTION, sectionOf(TENANTS_KIND)].flatMap((section) => [
-      ...(state.settings.get(section)?.keys() ?? []),
-    ])
-    const names = [...new Set(stored)].filter((name) => name !== DEFAULT_TENANT && this.#selects(name)).sort()
+    const names = tenantsWithSettings(state)
+      .filter((name) => name !== DEFAULT_TENANT && this.#selects(name))
+      .sort()
     const entries = [DEFAULT_TENANT, ...names].map((name): [string, Values] => {
       const { configured, set = {}, ...common } = settings.layers(name as TenantId)
       const own = { ...configured, ...set }

@@ -110,7 +110,7 @@ export class DefaultLifting {
   async #storeDefaultRoles(): Promise<void> {
     const { records, hasUnstoredUsers, clock, log } = this.#parts
     await this.#catchUp()
-    for await (const tenant of dependentTenants(records, hasUnstoredUsers, () => sleep(clock, 0))) {
+    for await (const tenant of dependentTenants(records, this.#meta.state, hasUnstoredUsers, () => sleep(clock, 0))) {
       if (!this.#isWanted(DEFAULT_ROLE_GATE)) return
       if (await storeFormerDefault(records, tenant))
         log.warn({ tenant }, 'The role "default" keeps its full access: restrict it with `flockmq roles set`')

@@ -7,13 +7,14 @@
 
 import { jsonOrNull } from '../../base/text/json.ts'
 import type { Field, Fields, FileRecord } from '../../kv/files/decide.ts'
-import { fileRecord } from '../../kv/files/records.ts'
+import { fileRecord, sectionOf } from '../../kv/files/records.ts'
 import type { MetaState } from '../../kv/meta/index.ts'
 import { DEFAULT_TENANT } from '../../model/ids.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import { GROUP_FALLBACKS, isStoredSetting, parseSettings, SETTINGS } from '../../tenant/index.ts'
 import type { StoredSetting } from '../../tenant/setting-scopes.ts'
 import type { StoredOverrides } from '../../tenant/stored-overrides.ts'
+import { TENANT_SECTION } from './records.ts'
 
 /** The kind of file record that has one key for each entry of `tenants`. */
 export const TENANTS_KIND = 'tenants'
@@ -22,6 +23,12 @@ export const FOR_GROUPS = ' for groups'
 /** By a group's limit, the field that it falls back to. */
 const FALLBACKS = new Map(Object.entries(GROUP_FALLBACKS).map(([group, session]) => [group, session + FOR_GROUPS]))
 const GROUP_LIMITS = new Map(Array.from(FALLBACKS, ([group, field]) => [field, group]))
+
+/** Returns the tenants that have stored settings, from a file or from a command. */
+export function tenantsWithSettings(state: MetaState): string[] {
+  const sections = [TENANT_SECTION, sectionOf(TENANTS_KIND)]
+  return [...new Set(sections.flatMap((section) => [...(state.settings.get(section)?.keys() ?? [])]))]
+}
 
 export function toFields(settings: Partial<TenantSettings> = {}): Fields {
   const fields: Record<string, Field> = {}

@@ -1,8 +1,7 @@
 import { firstUserKeys } from '../../auth/builtin/first-user.ts'
-import { DEFAULT_ROLE } from '../../auth/builtin/records.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
 import { hasMatchingRole } from '../../cluster/roles.ts'
-import { usesAuth } from '../../config/auth-providers.ts'
+import { hasUnstoredUsers } from '../../config/auth-providers.ts'
 import { CONNECTOR_KIND } from '../../connectors/manager/records.ts'
 import { GROUP_KIND } from '../../groups/records.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
@@ -94,11 +93,7 @@ export async function startDefaultLifting(
     settings: plugins.settings,
     // The file may no longer have the block that `flockmq init` wrote.
     backendRoles: [...configured, { table: 'roles', tenant: DEFAULT_TENANT, name: 'backend' }],
-    hasUnstoredUsers:
-      usesAuth(config, 'jwt') ||
-      Object.values(config.mqtt.listeners).some(
-        ({ tls }) => tls.roleFromCert !== 'none' || tls.certRole === DEFAULT_ROLE,
-      ),
+    hasUnstoredUsers: hasUnstoredUsers(config),
     rank: () => Math.max(0, ranges.clusterSettings.withRole('mqtt').indexOf(self)),
     clock,
     log,

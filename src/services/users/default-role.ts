@@ -10,9 +10,10 @@
  */
 import { DEFAULT_ROLE, decodeRole, decodeUser, encodeRole, rolesOf, type User } from '../../auth/builtin/records.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
-import { isKeptClosed, type MetaObserver } from '../../kv/meta/index.ts'
+import { isKeptClosed, type MetaObserver, type MetaState } from '../../kv/meta/index.ts'
 import type { RecordKey, RecordPosition, RecordReader, RecordTable, StoredRecord } from '../../kv/records/index.ts'
 import { DEFAULT_TENANT } from '../../model/ids.ts'
+import { tenantsWithSettings } from '../tenants/file-fields.ts'
 import { isCheckPending } from '../tenants/prefix-gates.ts'
 
 export const DEFAULT_ROLE_GATE = 'default-role'
@@ -80,11 +81,13 @@ export function storeFormerDefault(records: Writable, tenant: string): Promise<b
  */
 export async function* dependentTenants(
   records: Scannable,
+  state: MetaState,
   hasUnstoredUsers: boolean,
   pause: Pause,
 ): AsyncGenerator<string> {
   if (hasUnstoredUsers) {
     yield DEFAULT_TENANT
+    yield* tenantsWithSettings(state)
     for (const table of ['users', 'roles', 'usage'] as const) yield* tenantsIn(records, table)
     return
   }

@@ -4,11 +4,17 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync }
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, afterEach, expect, test, vi } from 'vitest'
+import { FirstUser } from '../../../src/auth/builtin/first-user.ts'
+import { decodeRole } from '../../../src/auth/builtin/records.ts'
+import { formatRuleLines } from '../../../src/auth/builtin/rule-lines.ts'
 import { parseStoredPassword, verifyPassword } from '../../../src/auth/password.ts'
+import { silentLogger } from '../../../src/base/logging.ts'
 import { isLoopback } from '../../../src/base/net/loopback.ts'
+import { systemClock } from '../../../src/base/time/clock.ts'
 import { type InitFlags, init } from '../../../src/cli/init/init.ts'
 import { loadFlags } from '../../../src/cli/load-config.ts'
 import { checkFiles } from '../../../src/node/check-files.ts'
+import { MemoryRecords } from '../../support/memory-records.ts'
 import { repeatCommand } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
 import { endAll, runCli } from './run-cli.ts'
@@ -68,6 +74,17 @@ test.each<[Partial<InitFlags>, string[]]>([
   const open = Object.values(mqtt.listeners).filter(({ host }) => !isLoopback(host))
   expect(open.map(({ type }) => type).sort()).toEqual(types)
   expect([mqtt.listeners.tcp!.enabled, api.tls.cert]).toEqual([true, join(directory, 'tls-cert.pem')])
+})
+
+test('the first start creates the role device, which allows only the topics of its user', async () => {
+  const directory = mkdtempSync(join(root, 'roles-'))
+  await run(directory, {})
+  const { firstUser } = loadFlags({ config: join(directory, 'flockmq.yml') }).config.plugins.authBuiltin
+  const records = new MemoryRecords()
+  const creation = new FirstUser(firstUser, records, systemClock, silentLogger)
+  await creation.start(30_000).finally(() => creation.stop())
+  const { rules } = decodeRole(records.get({ table: 'roles', tenant: 'default', name: 'device' })!)
+  expect(formatRuleLines(rules)).toEqual(['allow publish devices/%u/#', 'allow subscribe commands/%u/#'])
 })
 
 test('a single node gets a cluster secret outside its data directory', async () => {

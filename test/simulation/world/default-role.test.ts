@@ -5,9 +5,11 @@ import { encodeRole, encodeUser } from '../../../src/auth/builtin/records.ts'
 import { generateSecret } from '../../../src/auth/generated-secret.ts'
 import { ALL_GATES, type GateRelease, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
 import * as prefixGates from '../../../src/services/tenants/prefix-gates.ts'
+import { TENANT_SECTION } from '../../../src/services/tenants/records.ts'
 import { tenantsWithFormerDefault } from '../../../src/services/users/default-role.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import { ScriptedClient } from './scripted-client.ts'
+import { PRESENCE_TENANT } from './setup.ts'
 import { BrokerWorld } from './world.ts'
 
 const { password, passwordHash } = generateSecret()
@@ -70,3 +72,28 @@ test.each(fewerInCi([2, 1]))(
     }
   },
 )
+
+test('with clients that need no stored user, an upgrade stores the full access in every tenant that it finds', async () => {
+  const { it, records, write } = await started('0.8.0', 1)
+  const machine = it.machines[0]!
+  const role = (tenant: string, name: string) => encodeRole({ tenant, name, rules: [] })
+  await write(user('users', ['own']), role('roles', 'own'), role('closed', 'default'))
+  const settings = { section: TENANT_SECTION, name: 'settings', value: Buffer.from('{}'), expected: null }
+  await it.world.resolve(machine.node!.ranges.metaSettings.write('settings', [settings]))
+  await it.stop(machine)
+  it.declare(ALL_GATES)
+  const { mqtt } = machine.config
+  const tcp = mqtt.listeners.tcp!
+  const listeners = { tcp: { ...tcp, tls: { ...tcp.tls, certRole: 'default' } } }
+  machine.config = { ...machine.config, mqtt: { ...mqtt, listeners } }
+  it.start(machine)
+  await it.untilReady()
+  await it.world.run(3_000)
+  expect(await tenantsWithFormerDefault(records(), async () => {})).toEqual([
+    'default',
+    'roles',
+    PRESENCE_TENANT,
+    'settings',
+    'users',
+  ])
+})

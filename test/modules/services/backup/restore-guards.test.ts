@@ -329,6 +329,20 @@ describe('the first user of a new cluster', () => {
       )
     }))
 
+  test('grants JWTs nothing, and warns until the tenant has the role default', async () => {
+    const authJwt = { secret: 'a-secret-of-more-than-thirty-two-bytes', algorithms: ['HS256' as const] }
+    broker = await startBroker({ ...quiet, api: { insecure: true }, plugins: { auth: 'jwt', authJwt } })
+    try {
+      const retained: BackupRecord = { type: 'retained', tenant, message: { ...MESSAGE, retain: true } }
+      expect(await run(await fileOf([retained]))).toContain('In a tenant without the role "default"')
+      expect(await (await api('GET', `/tenants/${tenant}/roles/default`)).json()).toMatchObject({ rules: [] })
+      const role: BackupRecord = { type: 'row', ...encodeRole({ tenant, name: 'default', rules: [] }) }
+      expect(await run(await fileOf([role, retained]), { onConflict: 'skip' })).not.toContain('without the role')
+    } finally {
+      await broker.stop()
+    }
+  })
+
   test('is missing on a node without authentication, where a restore of users warns', async () => {
     broker = await startBroker(quiet)
     try {
