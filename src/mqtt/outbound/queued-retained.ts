@@ -1,5 +1,5 @@
 import { BrokerError, ERRORS } from '../../base/errors.ts'
-import type { StorageWindow } from '../../inbox/index.ts'
+import { StorageWindow } from '../../inbox/index.ts'
 import type { Message, QoS } from '../../model/message.ts'
 import { toQueueLimit } from '../../model/queue-limits.ts'
 import { QueueFull } from '../../model/refusals.ts'
@@ -8,8 +8,12 @@ import type { Client } from '../connection/client-info.ts'
 import type { Services } from '../services.ts'
 import { retryDelayMs } from './retained-scan.ts'
 
-/** The number of waiting messages follows the client's rate, from this up to `thresholds.queuedRetainedMessagesMax`. */
-const MESSAGES_MIN = 128
+/** The number of waiting messages follows the client's acknowledgements, from this up to `queuedRetainedMessagesMax`. */
+const MESSAGES_MIN = 8
+/** Up to this number, each other entry that arrives lets one more in. A backlog would otherwise starve them. */
+const BEHIND_OTHERS_MAX = 128
+/** Live messages wait behind them in the queue. This part of a storage window lasts 200 ms and eight commits. */
+const WINDOW_SHARE = 1 / 2
 /** They may fill this part of the queue, so that they displace neither each other nor live messages. */
 const QUEUE_SHARE = 1 / 4
 /** Approximate size of a stored entry's fixed fields. */
@@ -46,26 +50,23 @@ interface Listener<Job> {
 export class QueuedRetained<Job> {
   readonly #client: Client
   readonly #services: Services<'clock' | 'inbox' | 'router'>
-  readonly #window: StorageWindow
+  readonly #window = new StorageWindow()
   readonly #listener: Listener<Job>
   /** In queue order. */
   readonly #queued: { job: Job; topic: string; timestamp: number; bytes: number }[] = []
   #bytes = 0
+  /** None of them is an entry up to this one. */
+  #earlierUpTo: number
   /** The other entries that have arrived since one of these was added or arrived. */
   #others = { messages: 0, bytes: 0 }
   /** The number of writes that wait for a retry. */
   #retrying = 0
   #isWaitingForTurn = false
 
-  constructor(
-    client: Client,
-    services: Services<'clock' | 'inbox' | 'router'>,
-    window: StorageWindow,
-    listener: Listener<Job>,
-  ) {
+  constructor(client: Client, services: Services<'clock' | 'inbox' | 'router'>, listener: Listener<Job>) {
     this.#client = client
     this.#services = services
-    this.#window = window
+    this.#earlierUpTo = client.owner?.tailAtAttach ?? 0
     this.#listener = listener
   }
 
@@ -105,13 +106,23 @@ export class QueuedRetained<Job> {
   }
 
   /** Returns the job of a retained message that the queue has delivered, or null if this connection did not queue it. */
-  arrived({ topic, timestamp }: Message): Job | null {
+  arrived({ topic, timestamp }: Message, sequence: number): Job | null {
+    if (sequence <= this.#earlierUpTo) return null
     const at = this.#queued.findIndex((queued) => queued.timestamp === timestamp && queued.topic === topic)
     if (at < 0) return null
     this.#others = { messages: 0, bytes: 0 }
     const jobs = this.#splice(0, at + 1)
     for (const earlier of jobs.slice(0, at)) this.#listener.lost(earlier, 'dropped')
     return jobs[at]!
+  }
+
+  /** Reports the queue's last entry. An earlier connection's writes can be applied after this one's attach. */
+  tailIs(sequence: number): void {
+    if (this.#queued.length === 0) this.#earlierUpTo = Math.max(this.#earlierUpTo, sequence)
+  }
+
+  acknowledged(): void {
+    this.#window.consumed(1, this.#services.clock.monotonic())
   }
 
   otherArrived(message: Message): void {
@@ -126,8 +137,9 @@ export class QueuedRetained<Job> {
     const [messages, bytes] = [toQueueLimit(queueMessagesMax) * QUEUE_SHARE, toQueueLimit(queueBytesMax) * QUEUE_SHARE]
     if (this.#others.messages >= messages || this.#others.bytes >= bytes) return true
     if (reaches('queuedRetainedMessagesMax', length)) return false
-    const window = this.#window.size(this.#services.clock.monotonic())
-    if (length >= Math.min(Math.max(MESSAGES_MIN, window), messages)) return false
+    const window = this.#window.size(this.#services.clock.monotonic()) * WINDOW_SHARE
+    const lengthMin = this.#others.messages > 0 ? BEHIND_OTHERS_MAX : MESSAGES_MIN
+    if (length >= Math.min(Math.max(lengthMin, window), messages)) return false
     const totalBytes = this.#bytes + bytesOf(message)
     return !exceeds('queuedRetainedBytesMax', totalBytes) && totalBytes <= bytes
   }

@@ -5,7 +5,7 @@ import { hlcToMs } from '../../base/time/hlc.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import { type Feed, type FeedEntry, StorageWindow, servingBoth } from '../../inbox/index.ts'
 import { FilterIndex } from '../../model/filter-index.ts'
-import { type Message, messageBytes, type QoS } from '../../model/message.ts'
+import { type Message, messageBytes, type QoS, remainingExpirySeconds } from '../../model/message.ts'
 import { crossed, thresholds } from '../../model/thresholds.ts'
 import { isShared, topicMatches } from '../../model/topic.ts'
 import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
@@ -134,7 +134,7 @@ export class RetainedStream {
     const bytesMax = Math.min(target.outputBytesMax, memoryQueueBytesOf(client.session.settings!)) / 2
     this.order = new SendOrder(services.clock, bytesMax, memory, (place, topics) => this.#holdsOthers(place, topics))
     this.#live = new SentLive(memory)
-    this.#queued = new QueuedRetained<Job>(client, services, this.#window, {
+    this.#queued = new QueuedRetained<Job>(client, services, {
       wake: () => this.wake(),
       delayed: (job, error) => this.#report(job, error),
       isDue: ({ message, job }) => this.#isWanted(job) && !this.#isOld(message, job),
@@ -252,7 +252,9 @@ export class RetainedStream {
   hold(live: Live, content: Message | number, send: () => void): void {
     const position = this.order.position(live)
     this.order.hold(live, position, content, () => {
-      this.#noteLive(live, position)
+      // A message that has expired is not sent, so it displaces no retained one.
+      if (typeof content === 'number' || live.dup || remainingExpirySeconds(content, this.#services.clock.now()) !== 0)
+        this.#noteLive(live, position)
       send()
     })
   }
@@ -279,7 +281,6 @@ export class RetainedStream {
   /** Calls `send` when it is the turn of an entry of the session's own feed, or skips the entry. */
   deliverEntry(feed: Feed, entry: FeedEntry, send: () => void): void {
     const { message, sequence, standing, qos, dup, subscriptionIds } = entry
-    const { tailAtAttach = 0 } = this.#client.owner!
     if (message === null) send()
     else {
       const { topic, timestamp, publisher } = message
@@ -292,7 +293,7 @@ export class RetainedStream {
         awaitsAck: qos > 0,
         dup,
       }
-      const job = standing && sequence > tailAtAttach ? this.#queued.arrived(message) : null
+      const job = standing ? this.#queued.arrived(message, sequence) : null
       const resumed = standing && job === null && this.#resumed.find(({ filter }) => topicMatches(filter, topic))
       if (!standing) this.#queued.otherArrived(message)
       if (job !== null) {
@@ -303,7 +304,7 @@ export class RetainedStream {
       else if (this.passes(live)) send()
       else this.hold(live, message, send)
     }
-    if (sequence >= tailAtAttach) this.#backlogPassed()
+    if (sequence >= (this.#client.owner!.tailAtAttach ?? 0)) this.#backlogPassed()
     this.wake()
   }
 
@@ -312,6 +313,7 @@ export class RetainedStream {
     const filter = this.#unacknowledged.get(sequence)
     if (filter === undefined) return
     this.#unacknowledged.delete(sequence)
+    this.#queued.acknowledged()
     this.#endPending(filter)
   }
 
@@ -458,10 +460,13 @@ export class RetainedStream {
     // queue may have the message already.
     if (!place.isResumed && !messages.some(({ qos }) => Math.min(qos, options.qos) === 0)) return arrived
     // A turn follows all that the queue has when it is requested, so that must not wait for the client's backlog.
-    const turn = () => new Promise((resolve) => inbox.awaitQos0Turn(owner!, resolve))
+    const turn = () => new Promise<number>((resolve) => inbox.awaitQos0Turn(owner!, resolve))
     return Promise.resolve(arrived)
       .then(turn)
-      .then(() => this.order.heldSent(place)?.then(turn) ?? (this.#filters.hasPostponed && turn()))
+      .then((tail): unknown => {
+        this.#queued.tailIs(tail)
+        return this.order.heldSent(place)?.then(turn) ?? (this.#filters.hasPostponed && turn())
+      })
   }
 
   /** Waits for the tenant's rates of retained messages, in count and in bytes. */

@@ -143,6 +143,24 @@ test('the unsent messages that retained ones have overtaken still expire, also a
   expect(last!.every(({ dup }) => dup)).toBe(true)
 })
 
+// The checker excuses a retained message that a full queue may have dropped, on every connection.
+test('the next connection gets a retained message that a full queue has dropped after the SUBACK', async () => {
+  const connections = await arrivalsOf(
+    'b',
+    `
+    cluster nodes=3 diskMs=40 clientMs=0.3
+    tenant queueMessagesMax=2 queueDropPolicy=newest
+    a connect at=1
+    b connect session=600 at=1
+    b publish topic=t/a qos=1 retain
+    b subscribe topic=t/+ qos=1
+    a publish topic=t/b qos=1 count=2
+    b sleep ms=3000
+    b connect session=600`,
+  )
+  expect(connections.map((arrivals) => arrivals.map(({ topic }) => topic))).toEqual([['t/b', 't/b'], ['t/a']])
+})
+
 // The checker reports every response of such a slow disk as late.
 test('a quick return drops no QoS 2 publish that only waits for a slow disk', async () => {
   const [arrivals] = await arrivalsOf(

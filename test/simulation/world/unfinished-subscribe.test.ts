@@ -39,6 +39,19 @@ describe('a worker without a stated window that subscribes while it has a backlo
     expect(consumer.heldMax).toBeLessThan(100)
   })
 
+  test('gets its retained messages although the backlog never shrinks', async () => {
+    const trial = await ConsumerTrial.start()
+    const backEnd = await connected(trial.it, trial.leader, { id: 'back-end' })
+    const retained = numbers(100).map((n) => `-1${n}`)
+    await trial.it.world.resolve(Promise.all(retained.map((n) => backEnd.publish(`config/${n}`, n, { retain: true }))))
+    const { client } = await trial.connect('c', { workMs: 50, window: 10 })
+    await trial.publish(BACKLOG)
+    await trial.it.world.resolve(client.subscribe('config/#', 1))
+    // The client needs ten of these 16 seconds for the backlog and the retained messages.
+    await trial.publish(320, 20)
+    expect(client.got).toEqual(expect.arrayContaining(retained))
+  })
+
   test('gets a QoS 0 message ahead of those jobs only when it stalls', async () => {
     const { trial, consumer, backEnd } = await subscribeBehindBacklog(1, MANY)
     const { got } = consumer.client
@@ -260,6 +273,34 @@ describe('with 12,000 retained messages', () => {
       expect(new Set([...first.got, ...second.got]).size).toBe(topics.length)
     },
   )
+})
+
+test.each([
+  { window: 10, workMs: 20 },
+  { window: 0, workMs: 5 },
+])('commands reach a slow persistent session in time, during its retained messages: %j', async (habits) => {
+  const trial = await ConsumerTrial.start()
+  const { it } = trial
+  const backEnd = await connected(it, trial.leader, { id: 'back-end' })
+  const states = numbers(1_500).map((n) => backEnd.publish(`state/${n}`, `-1${n}`, { retain: true }))
+  await it.world.resolve(Promise.all(states))
+  const { client } = await trial.connect('c', { ...habits, version: 5 })
+  await it.world.resolve(client.subscribe('state/#', 1))
+  const startMs = it.world.elapsedMs
+  const waitedMs: number[] = []
+  const { onPublish } = client
+  client.onPublish = (packet) => {
+    if (packet.topic === 'data') waitedMs.push(it.world.elapsedMs - startMs - 50 * Number(String(packet.payload)))
+    onPublish!(packet)
+  }
+  for (const n of numbers(50)) {
+    void backEnd.publish('data', n, { properties: { messageExpiryInterval: 2 } })
+    await trial.wait(50)
+  }
+  await trial.wait(2_000)
+  expect(waitedMs).toHaveLength(50)
+  // The client is also busy with the earlier commands.
+  expect(Math.max(...waitedMs)).toBeLessThan(400)
 })
 
 test('a repeated SUBSCRIBE right before a DISCONNECT gets its QoS 0 retained messages on the next connection', async () => {

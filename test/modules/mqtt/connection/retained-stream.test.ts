@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
 import type { FeedEntry, Insert } from '../../../../src/inbox/index.ts'
 import { HOLD_MS_MAX } from '../../../../src/mqtt/outbound/send-order.ts'
@@ -153,6 +153,24 @@ describe('retained messages of a new subscription', () => {
     await harness.settle()
     expect(client.payloads()).toEqual(olds(3))
   })
+
+  test.each([0, 1] as const)(
+    'are not skipped for a live message at QoS %i that expired while it waited',
+    async (qos) => {
+      const harness = await setup(2)
+      const [client, publisher] = [await harness.connect(), await harness.connect()]
+      harness.retain.pages.shut()
+      await subscribe(client, 'r/#', qos)
+      publisher.publish('r/1', 'expiring', { qos, properties: { messageExpiryInterval: 2 } })
+      await harness.settle()
+      const { now } = harness.clock
+      vi.spyOn(harness.clock, 'now').mockImplementation(() => now.call(harness.clock) + 2_500)
+      await outwait(harness)
+      harness.retain.pages.open()
+      await harness.settle(20)
+      expect(client.payloads()).toEqual(olds(2))
+    },
+  )
 
   test('with copy-each, are skipped only for the identifiers under which the same message arrived live', async () => {
     const harness = await setup(0, { settings: { overlappingSubscriptions: 'copy-each' } })
@@ -331,18 +349,18 @@ describe('retained messages of a persistent session', () => {
     harness.inbox.inserts.shut()
     await subscribe(client, 'r/#', 1)
     await harness.settle(50)
-    expect(harness.inbox.inserted).toHaveLength(128)
+    expect(harness.inbox.inserted).toHaveLength(8)
     expect(harness.inbox.inserted[0]!.targets).toMatchObject([{ inbox: 'p', qos: 1, retain: true }])
     harness.inbox.inserts.open()
     await harness.settle(50)
     // None has left the queue yet. The queue could hold more, but the stream stops here.
-    expect(harness.inbox.inserted).toHaveLength(128)
-    harness.inbox.sinks.get('p')!.entries(queued(harness.inbox.inserted.slice(0, 10), 1))
-    await harness.until(() => harness.inbox.inserted.length === 138)
+    expect(harness.inbox.inserted).toHaveLength(8)
+    harness.inbox.sinks.get('p')!.entries(queued(harness.inbox.inserted.slice(0, 5), 1))
+    await harness.until(() => harness.inbox.inserted.length === 13)
     // The entries in between were dropped by a full queue.
-    harness.inbox.sinks.get('p')!.entries(queued(harness.inbox.inserted.slice(137), 138))
-    await harness.until(() => harness.inbox.inserted.length === 266)
-    expect(client.payloads()).toHaveLength(11)
+    harness.inbox.sinks.get('p')!.entries(queued(harness.inbox.inserted.slice(12), 13))
+    await harness.until(() => harness.inbox.inserted.length === 21)
+    expect(client.payloads()).toHaveLength(6)
   })
 
   test('are confirmed once the client has acknowledged them, before or after their writes are acknowledged', async () => {
@@ -485,6 +503,21 @@ describe('retained messages of a persistent session', () => {
     }
     await harness.settle()
     expect(client.payloads()).toEqual(['old 0', 'newer'])
+  })
+
+  test('queued by an earlier connection after the takeover displace none of this one', async () => {
+    const harness = await setup(3)
+    const session = { clientId: 'p', properties: { sessionExpiryInterval: 60 } }
+    await subscribe(await harness.connect(session), 'r/#', 1)
+    await harness.until(() => harness.inbox.inserted.length === 3)
+    // The last write is applied after the attach. The new read does not wait for it, as with a stalled client.
+    const late = harness.inbox.inserted.pop()!
+    vi.spyOn(harness.inbox, 'awaitQos0Turn').mockImplementation((_, done) => done(3))
+    const client = await harness.connect({ ...session, cleanStart: false })
+    await harness.until(() => harness.inbox.inserted.length === 5)
+    harness.inbox.sinks.get('p')!.entries(queued(harness.inbox.inserted.toSpliced(2, 0, late), 1))
+    await harness.settle()
+    expect(client.payloads()).toEqual(olds(3))
   })
 
   test('that were not all delivered are sent again on the next connection', async () => {

@@ -83,7 +83,11 @@ export function mayBeDropped(
   if (!subscriber.connections.some(({ sessionSeconds }) => sessionSeconds > 0)) return false
   if (!event.isRefusable && event.qos !== 0 && mayLackBytes(run, event)) return true
   if (qos === 0 || queueDropPolicy === 'refuse' || queueMessagesMax === Infinity) return false
-  if (queueDropPolicy === 'newest') return perhapsQueued(run, subscriber, event).length >= queueMessagesMax
+  if (queueDropPolicy === 'newest') {
+    // The retained messages of a SUBSCRIBE are queued after its SUBACK.
+    const write = 'subscription' in event ? { ...event, doneMs: event.doneMs + patienceOf(run.history) } : event
+    return perhapsQueued(run, subscriber, write).length >= queueMessagesMax
+  }
   // The oldest message is dropped only if the queue is full of later ones, and of earlier ones that were in flight.
   const others = perhapsQueued(run, subscriber, { ...event, doneMs: Infinity }).filter((each) => each !== event)
   // What counts is the time of the drop, which is when one of the later messages takes effect.
