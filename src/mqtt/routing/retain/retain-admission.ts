@@ -151,9 +151,12 @@ export class RetainAdmission {
     const ledger = this.#ledgerOf(tenant)
     let sizes = await this.#readOnce(tenant, messages)
     // A write in flight may free space, or store the same topic. Another can begin during the next read.
+    // Beyond the unchecked part, the first round also waits for a client's previous message, which bounds the excess.
+    const isGrowing = ledger.pending.topics + ledger.pending.bytes > 0
     let awaited: unknown = null
     for (let left = REREADS_MAX; left > 0 && awaited !== ledger.writes; left--) {
-      if (this.#exceeded(tenant, messages, sizes, 1) === null) break
+      const part = isGrowing && awaited === null ? thresholds.uncheckedQuotaPart : 1
+      if (this.#exceeded(tenant, messages, sizes, part) === null) break
       awaited = ledger.writes
       await awaited
       sizes = await this.#readOnce(tenant, messages)
