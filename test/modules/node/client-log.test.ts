@@ -1,6 +1,6 @@
 /** What a real process logs and prints about clients, at the default log level. */
 import { once } from 'node:events'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { connect as connectTcp } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -147,5 +147,6 @@ test.each(['.', '..'])('a client named %s can be shown and kicked', async (clien
   await closed
   await connect(clientId)
   const url = `${await addressOf('api')}/api/v1/tenants/default/sessions/-?client=${clientId}`
-  expect(await (await fetch(url)).json()).toMatchObject({ client: clientId })
+  const headers = { authorization: `Bearer ${readFileSync(join(data, 'api-token'), 'utf8').trim()}` }
+  expect(await (await fetch(url, { headers })).json()).toMatchObject({ client: clientId })
 })

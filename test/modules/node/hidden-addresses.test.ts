@@ -76,6 +76,7 @@ test('after logins through an untrusted proxy, the commands that add a rule warn
   const body = JSON.stringify({ name: 'a', password })
   const creation = { method: 'POST', headers: { 'content-type': 'application/json' }, body }
   await repeatIfAllowed(() => fetch(`${node.api}/api/v1/tenants/default/users`, creation))
+  await until('the role', async () => (await run(['roles', 'set', 'default', 'allow both #', '--api', node.api])) === 0)
   const headers = { 'x-forwarded-for': '203.0.113.5', authorization: `Basic ${btoa(`a:${password}`)}` }
   const logIn = async (): Promise<void> => {
     const options = { username: 'a', password, reconnectPeriod: 0, wsOptions: { headers } }

@@ -183,7 +183,7 @@ test('a QoS 0 message passes an exhausted window only while the acknowledgement 
   const outcomeWith = async (limit: string) => {
     const given = parseCase(`
       cluster broadcastSessionsMax=2 ${limit}
-      tenant persistentFanoutBytesPerSecondMax=8000
+      tenant persistentFanoutBytesPerSecondMax=2000
       away crowd topic=t/a count=3
       b connect receiveMaximum=1
       b subscribe topic=t/a qos=1

@@ -122,7 +122,9 @@ describe.each(Object.keys(KINDS))('%s', (kind) => {
     const add = KINDS[kind]!(it)
     for (const i of range(3)) await add(`new${i}`)
     await expect(add('more')).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' })
-    expect(it.sent.map((command) => 'limits' in command || 'countMax' in command)).toEqual([false, false, false])
+    // The first user also stores the role `default`.
+    const hasLimit = it.sent.map((command) => 'limits' in command || 'countMax' in command)
+    expect(hasLimit).toEqual(Array(kind.endsWith('users') ? 4 : 3).fill(false))
   })
 })
 

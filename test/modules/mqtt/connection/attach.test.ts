@@ -130,8 +130,22 @@ describe('a client that disconnects while its session is being attached', () => 
     expect((await harness.begin({ clientId: 'other' }).expect('connack')).reasonCode).toBe(0)
   })
 
-  test('does not take the session from one that came later', async () => {
+  test('does not take the session from one that came later, while both wait for their access', async () => {
     const harness = await new Harness().start()
+    harness.inbox.heads.shut()
+    const first = harness.begin({ clientId: 'c' })
+    await harness.until(() => harness.inbox.heads.waiting === 1)
+    const second = harness.begin({ clientId: 'c', ...PERSISTENT, cleanStart: true })
+    await harness.settle()
+    harness.inbox.heads.open()
+    expect((await second.expect('connack')).reasonCode).toBe(0)
+    await harness.until(() => first.closed)
+    expect([second.closed, harness.inbox.calls]).toEqual([false, ['attach c']])
+  })
+
+  test('does not take the session from one that came later', async () => {
+    // No lookup then precedes the takeover.
+    const harness = await new Harness({ settings: { sessionOwner: 'client-id' } }).start()
     harness.inbox.heads.shut()
     const first = harness.begin({ clientId: 'c' })
     await harness.until(() => harness.inbox.heads.waiting === 1)

@@ -15,6 +15,7 @@ test.each([
   const events = { enabled: () => true, report: () => expect.unreachable() }
   const services = { events, exclusions: { loading: () => {} } } as unknown as HandlerServices
   const handler = new DeviceHandler(services, new Downloads(0, { monotonic: () => 0 }), () => refusal)
+  const pages: Peer['pages'] = { origins: [], localPagesOnly: false }
   const exchange = { request: { method, url: '/', headers, socket: {} } } as Exchange
-  expect(await handler.respond(exchange, { login: { endArrival: () => {} } } as Peer)).toMatchObject({ status })
+  expect(await handler.respond(exchange, { login: { endArrival: () => {} }, pages } as Peer)).toMatchObject({ status })
 })
