@@ -35,15 +35,15 @@ async function accessTo(host: Host, { ca, token, storedToken, secret, password, 
   return {
     token: await downloadsBackup(token),
     storedToken: await downloadsBackup(storedToken),
-    grpcToken: await callsGrpc(host, token),
-    grpcSecret: await callsGrpc(host, secret),
+    grpcToken: await callsGrpc(host, ca, token),
+    grpcSecret: await callsGrpc(host, ca, secret),
     password: client !== undefined,
     ticket: isResumed,
   }
 }
 
-async function callsGrpc({ address }: Host, bearer: string): Promise<boolean> {
-  const session = connectHttp2(`http://${address}:7947`)
+async function callsGrpc({ address }: Host, ca: string, bearer: string): Promise<boolean> {
+  const session = connectHttp2(`https://${address}:7947`, { servername: 'localhost', ca })
   const call = session.request({
     ':method': 'POST',
     ':path': '/flockmq.mqtt.v1.Mqtt/ListClients',

@@ -28,10 +28,11 @@ export class RuleDriver {
     const options = {
       'grpc.enable_http_proxy': 0,
       'grpc.max_reconnect_backoff_ms': 1_000,
+      // Node.js refuses an IP address as the server name.
+      'grpc.ssl_target_name_override': 'localhost',
     }
-    this.#channels = cluster.nodes.map(
-      ({ rpcAddress }) => new Client(rpcAddress, credentials.createInsecure(), options),
-    )
+    const tls = credentials.createSsl(Buffer.from(cluster.credentials.certificate))
+    this.#channels = cluster.nodes.map(({ rpcAddress }) => new Client(rpcAddress, tls, options))
     this.#checker = checker
     this.#workload = new RuleWorkload({
       random,
