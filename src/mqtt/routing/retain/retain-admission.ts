@@ -5,11 +5,13 @@ import type { Clock } from '../../../base/time/clock.ts'
 import type { TenantId } from '../../../model/ids.ts'
 import type { Message } from '../../../model/message.ts'
 import { MessageBarred } from '../../../model/refusals.ts'
-import { crossed, thresholds } from '../../../model/thresholds.ts'
+import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../../model/thresholds.ts'
 import { type Retain, RetainFull, type RetainStats, retainedBytes } from '../../../retain/index.ts'
 import type { SettingsSource } from '../../../tenant/index.ts'
 
 const TENANTS_MAX = 65_536
+/** A process may exceed a quota by this part, and one message for each client ("Accuracy" in docs/tenants.md). */
+const EXCESS_PART = THRESHOLD_DEFAULTS.uncheckedQuotaPart
 /** A message that does not fit is refused after this many further reads, even if writes are still in flight. */
 const REREADS_MAX = 2
 /** A size that was read ahead is used for this many ms, in which another node may have deleted its topic. */
@@ -151,11 +153,11 @@ export class RetainAdmission {
     const ledger = this.#ledgerOf(tenant)
     let sizes = await this.#readOnce(tenant, messages)
     // A write in flight may free space, or store the same topic. Another can begin during the next read.
-    // Beyond the unchecked part, the first round also waits for a client's previous message, which bounds the excess.
+    // Beyond the allowed excess, the first round also waits for a client's previous message.
     const isGrowing = ledger.pending.topics + ledger.pending.bytes > 0
     let awaited: unknown = null
     for (let left = REREADS_MAX; left > 0 && awaited !== ledger.writes; left--) {
-      const part = isGrowing && awaited === null ? thresholds.uncheckedQuotaPart : 1
+      const part = isGrowing && awaited === null ? EXCESS_PART : 1
       if (this.#exceeded(tenant, messages, sizes, part) === null) break
       awaited = ledger.writes
       await awaited
