@@ -270,9 +270,11 @@ test('explain and the trace name the rule that withholds a message, and explain 
   ]
   const password = 'correct horse battery'
   expect((await call('PUT /tenants/why/roles/viewer', { rules })).status).toBe(200)
+  const all = [{ effect: 'allow', action: 'subscribe', topics: ['#'] }]
+  expect((await call('PUT /tenants/next-door/roles/all', { rules: all })).status).toBe(200)
   for (const [tenant, roles] of [
     ['why', ['viewer']],
-    ['next-door', []],
+    ['next-door', ['all']],
   ] as const)
     expect((await call(`POST /tenants/${tenant}/users`, { name: 'u', password, roles })).status).toBe(200)
   const subscribe = async (username: string, clientId: string, filter: string, clean = true) => {
