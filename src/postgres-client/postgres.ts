@@ -128,7 +128,7 @@ export async function connectPostgres(options: PostgresOptions, context: Postgre
 }
 
 /**
- * Returns a function that tells whether plain text may succeed where this connection has failed: the server has no
+ * Returns a function that reports whether plain text may succeed where this connection has failed: the server has no
  * TLS, its handshake failed, or pg_hba.conf has no rule for TLS. A wrong password is never repeated in plain text.
  */
 function watchTlsRefusal(client: Client): (error: unknown) => boolean {

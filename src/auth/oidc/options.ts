@@ -52,7 +52,7 @@ export const OIDC_OPTIONS = {
   },
   roles: {
     type: 'group',
-    sentence: 'Who gets a role in the whole cluster. The highest one applies.',
+    sentence: 'The claim values that give a role in the whole cluster. The highest one applies.',
     options: ROLE_OPTIONS,
   },
   tenantClaim: {
@@ -63,7 +63,7 @@ export const OIDC_OPTIONS = {
   },
   tenantRoles: {
     type: 'group',
-    sentence: 'Who gets a role in the tenant of `tenantClaim` only, if `roles` gives them none.',
+    sentence: 'The claim values that give a role only in the tenant of `tenantClaim`, if `roles` gives none.',
     options: ROLE_OPTIONS,
   },
   sessionSeconds: {
@@ -103,7 +103,7 @@ export function checkOidcOptions(options: OidcOptions): string[] {
   }
   if (audience === '') problems.push('audience: is empty; remove it to accept no access tokens')
   if (clusterWide.length + ofTenant.length === 0) {
-    problems.push('roles: is empty, so nobody could sign in; list a group, as in roles: { admin: [platform-team] }')
+    problems.push('roles: is empty, so no user could sign in; list a group, as in roles: { admin: [platform-team] }')
   }
   if (tenantClaim === null && ofTenant.length > 0) problems.push('tenantClaim: is required with tenantRoles')
   if (tenantClaim !== null && ofTenant.length === 0) {

@@ -105,7 +105,7 @@ export class ClientQueue implements QueueObserver, ReadControl {
   #isFull = false
   /** While above 0, publishes wait for the client's earlier connection or its will. */
   #pauses = 0
-  /** The holds of those connections, until they have been told that a publish waits. */
+  /** The holds of those connections, until they have been notified that a publish waits. */
   #earlier: Hold[] | null = null
   #whenUnpaused: (() => void)[] | null = null
   /** Ends the first entry's wait for the connection's own state. */

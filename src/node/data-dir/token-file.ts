@@ -1,5 +1,5 @@
 /**
- * The API token that a node generates if its clients must log in and its configuration has no token. Whoever may read
+ * The API token that a node generates if its clients must log in and its configuration has no token. A process that may read
  * the data directory may use the API, so the operator's commands need no further setting.
  */
 import { randomBytes } from 'node:crypto'

@@ -339,7 +339,7 @@ test.each<[Record<string, string | null>, string]>([
   [{ issuer: 'https://login.invalid/.well-known/openid-configuration' }, 'api.oidc.issuer: must be an https URL'],
   [{ clientId: null }, 'api.oidc.clientId: is required'],
   [{ audience: 'confidential' }, 'api.oidc.audience: must differ from clientId'],
-  [{ 'roles.admin': null, 'roles.read': null, 'tenantRoles.operate': null }, 'nobody could sign in'],
+  [{ 'roles.admin': null, 'roles.read': null, 'tenantRoles.operate': null }, 'no user could sign in'],
   [{ tenantClaim: null }, 'api.oidc.tenantClaim: is required'],
   [{ 'tenantRoles.operate': null }, 'api.oidc.tenantRoles: is required'],
   [{ 'tenantRoles.read': 'staff' }, '"staff" is also in roles'],

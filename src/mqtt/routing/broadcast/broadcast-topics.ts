@@ -15,7 +15,7 @@ interface Topic {
 }
 
 /**
- * Makes a message wait for a broadcast on its topic, whoever publishes it in this process. Subscribers and the retained
+ * Makes a message wait for a broadcast on its topic, from any publisher in this process. Subscribers and the retained
  * store then agree on the topic's order. The waiting messages go on in the order of their arrival.
  */
 export class BroadcastTopics {

@@ -2,7 +2,7 @@
  * Runs the broadcasts to persistent sessions, one slice at a time. The slices in flight are bounded for the whole
  * process, because other clients' writes wait behind them. Tenants take turns, and so do the broadcasts of one tenant.
  *
- * When a broadcast ends, the messages that have waited for it start the next one together, whoever published them. A
+ * When a broadcast ends, the messages that have waited for it start the next one together, from any publisher. A
  * session is then looked up and written to once for all of them, as it is for pipelined messages to a small fleet. They
  * join in one step, so they all see the same subscriptions, and no message waits for company.
  */

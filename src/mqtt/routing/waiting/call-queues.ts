@@ -10,7 +10,7 @@ const WAITING_BYTES_MAX = 256 * 1024 * 1024
 
 /** A closed connection's claim on its client id. */
 export interface Hold {
-  /** Tells that connection that something waits for it, so that it waits for no rate. */
+  /** Notifies that connection that a publish waits for it, so that it waits for no rate. */
   awaited(): void
 }
 
