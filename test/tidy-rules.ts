@@ -6,7 +6,7 @@
 /** The broker's top-level folders, lowest first. A folder may import only from earlier ones. */
 export const LAYERS: readonly string[] = [
   'base',
-  'model',
+  'domain',
   'cluster',
   'rpc',
   'kv',
@@ -29,7 +29,7 @@ export const LAYERS: readonly string[] = [
   'telemetry',
   'api',
   'config',
-  'services',
+  'features',
   'node',
   'api-client',
   'loadgen',
@@ -39,25 +39,25 @@ export const LAYERS: readonly string[] = [
 const SHARED_WITH_CONSOLE = [
   'src/api-client/client.ts',
   'src/rpc/access/api-roles.ts',
-  'src/model/field-path.ts',
+  'src/domain/field-path.ts',
   'src/stream/fields/held-value.ts',
   'src/stream/fields/mean.ts',
-  'src/model/stream-size-limit.ts',
-  ...['exact-json', 'fields', 'json', 'numbers', 'tokens'].map((name) => `src/model/payload/${name}.ts`),
-  'src/services/users/secrets-csv.ts',
-  'src/model/connector-health.ts',
-  'src/model/largest-backlogs.ts',
-  'src/model/stray-characters.ts',
+  'src/domain/stream-size-limit.ts',
+  ...['exact-json', 'fields', 'json', 'numbers', 'tokens'].map((name) => `src/domain/payload/${name}.ts`),
+  'src/features/users/secrets-csv.ts',
+  'src/domain/connector-health.ts',
+  'src/domain/largest-backlogs.ts',
+  'src/domain/stray-characters.ts',
   'src/events/describe.ts',
-  'src/model/rule-effects.ts',
+  'src/domain/rule-effects.ts',
 ]
-/** Folders that are imported through their index.ts. Only `services/NAME/` also sees the other files of NAME. */
+/** Folders that are imported through their index.ts. Only `features/NAME/` also sees the other files of NAME. */
 const STORES = ['dist', 'inbox', 'retain', 'delayed', 'stream']
 
-const DESCRIPTOR = /^src\/services\/[^/]+\/index\.ts$/
+const DESCRIPTOR = /^src\/features\/[^/]+\/index\.ts$/
 /** What only a running node needs: the routes with their schemas and admin classes, the wirings and the descriptors. */
 const OF_SERVER =
-  /^(@sinclair\/typebox|src\/api\/(define-route|schema)|src\/api-client\/contract|src\/services\/(index|operations|[^/]+\/index|.+[/-](routes|schemas|wiring|admin|all-stages))\.ts)/
+  /^(@sinclair\/typebox|src\/api\/(define-route|schema)|src\/api-client\/contract|src\/features\/(index|operations|[^/]+\/index|.+[/-](routes|schemas|wiring|admin|all-stages))\.ts)/
 
 /** The folders of `src/inbox` that have a part of its state machine. */
 const INBOX_SUBJECTS = [
@@ -84,7 +84,7 @@ const BELOW_SUBJECTS = [INBOX_FOUNDATION, 'src/inbox/store/', 'src/inbox/contrac
 /** Code that a simulator replays from a seed: no clock, no randomness, no timers, no I/O of its own. */
 export const PURE: readonly string[] = [
   'src/base/',
-  'src/model/',
+  'src/domain/',
   'src/cluster/time/',
   'src/cluster/underlay/core/',
   'src/cluster/overlay/core/',
@@ -135,7 +135,7 @@ const WAITING: readonly [RegExp, string][] = [
   [/\bPromise\b/, 'Promise'],
 ]
 
-/** Returns all violations in one file under src/. `path` is relative to the repository: `src/model/ids.ts`. */
+/** Returns all violations in one file under src/. `path` is relative to the repository: `src/domain/ids.ts`. */
 export function checkSource(path: string, text: string): string[] {
   return [
     ...checkImports(path, text),
@@ -192,8 +192,8 @@ const OWN_FILES = [
 
 /** The code that opens a path itself: to write it, to read it in parts for a command, or for everyone else. */
 const OPENS_FILES = [
-  'src/services/backup/format/file.ts',
-  'src/services/import/mosquitto-db.ts',
+  'src/features/backup/format/file.ts',
+  'src/features/import/mosquitto-db.ts',
   'src/auth/users-edit.ts',
   'src/base/io/bounded-read.ts',
   'src/base/io/sync-directory.ts',
@@ -255,9 +255,9 @@ function checkLoaded(path: string, text: string): string[] {
     if (SHARED_WITH_CONSOLE.includes(path) && !SHARED_WITH_CONSOLE.includes(target)) {
       return [`${path}: is shared with the console, and may import only types from ${target}`]
     }
-    const isServer = ['api', 'services', 'node'].includes(folderOf(path))
-    // A command that needs the services loads them with `import()`, so that the other commands start without them.
-    const isLazy = target.startsWith('src/services/') && code.includes(`import('${specifier}')`)
+    const isServer = ['api', 'features', 'node'].includes(folderOf(path))
+    // A command that needs the features loads them with `import()`, so that the other commands start without them.
+    const isLazy = target.startsWith('src/features/') && code.includes(`import('${specifier}')`)
     return OF_SERVER.test(target) && !isLazy && !isServer ? [`${path}: may import only types from ${target}`] : []
   })
 }
@@ -286,8 +286,8 @@ function checkDirection(path: string, target: string): string[] {
   ) {
     return [`${path}: imports ${target}, which is above ${INBOX_FOUNDATION}`]
   }
-  if (DESCRIPTOR.test(target) && path !== 'src/services/index.ts') {
-    return [`${path}: imports ${target}; a descriptor is reached only through src/services/index.ts`]
+  if (DESCRIPTOR.test(target) && path !== 'src/features/index.ts') {
+    return [`${path}: imports ${target}; a descriptor is reached only through src/features/index.ts`]
   }
   if (from === to) return []
   if (from === 'console' && SHARED_WITH_CONSOLE.includes(target)) return []
@@ -302,7 +302,7 @@ function checkDirection(path: string, target: string): string[] {
   if (
     STORES.includes(to) &&
     target !== `src/${to}/index.ts` &&
-    !new RegExp(`^src/services/${to}s?/`).test(placeOf(path))
+    !new RegExp(`^src/features/${to}s?/`).test(placeOf(path))
   ) {
     return [`${path}: imports ${target}; ${to} is reached only through src/${to}/index.ts`]
   }
@@ -425,7 +425,7 @@ const SLEEPING_LOOPS = [
   'test/deploy/rolling-restart.test.ts',
   'test/faults/durability/bad-disk.test.ts',
   // These collect what arrives until it stops, and their callers report what is missing.
-  'test/modules/services/import/differential/observe.ts',
+  'test/modules/features/import/differential/observe.ts',
   'test/faults/chaos/connectors/workload.ts',
   'test/faults/chaos/rules/driver.ts',
   'test/faults/chaos/streams/driver.ts',
@@ -469,8 +469,8 @@ export function importsOf(text: string): string[] {
 
 /** A feature's wiring is on the layer of `node`, and its commands are on that of `cli`. They follow those folders' rules. */
 function placeOf(path: string): string {
-  if (/^src\/services\/[^/]+\/cli\//.test(path)) return path.replace('services', 'cli')
-  return /^src\/services\/(operations|.+\/wiring)\.ts$/.test(path) ? path.replace('services', 'node') : path
+  if (/^src\/features\/[^/]+\/cli\//.test(path)) return path.replace('features', 'cli')
+  return /^src\/features\/(operations|.+\/wiring)\.ts$/.test(path) ? path.replace('features', 'node') : path
 }
 
 /** Returns the top-level folder under src/, or '' for a file directly in src/. */

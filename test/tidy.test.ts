@@ -45,12 +45,12 @@ describe('the source tree', () => {
   test('the CLI starts without the routes, their schemas and the descriptors', () => {
     expect(checkStartup('src/cli/index.ts', (path) => readFileSync(path, 'utf8'))).toEqual([])
     const planted = (path: string) =>
-      path === 'src/cli/x.ts' ? "import '../services/bans/y.ts'" : "import { b } from './routes.ts'"
+      path === 'src/cli/x.ts' ? "import '../features/bans/y.ts'" : "import { b } from './routes.ts'"
     expect(checkStartup('src/cli/x.ts', planted)).toHaveLength(1)
   })
 
   test('each screen of the console has the name of its feature', () => {
-    const features = readdirSync('src/services')
+    const features = readdirSync('src/features')
     expect(readdirSync('src/console/screens').filter((name) => !features.includes(name))).toEqual([])
   })
 
@@ -67,7 +67,7 @@ describe('the source tree', () => {
 
   test("the feeds' machines reach no clock, scheduler or range client", () => {
     const allowed =
-      /^\.\/|\/store\/|\/model\/|\/read-budget|\/feature-gates|\/base\/(?!time\/clock|scheduling\/scheduler|logging|io\/|net\/)|^\.\.\/\.\.\/(contract|errors)\.ts$/
+      /^\.\/|\/store\/|\/domain\/|\/read-budget|\/feature-gates|\/base\/(?!time\/clock|scheduling\/scheduler|logging|io\/|net\/)|^\.\.\/\.\.\/(contract|errors)\.ts$/
     const imports = filesOf('src/inbox/feed/core').flatMap((path) => importsOf(readFileSync(path, 'utf8')))
     expect(imports.filter((specifier) => !allowed.test(specifier))).toEqual([])
   })
@@ -133,8 +133,8 @@ describe('the source tree', () => {
     const unmatched = (below: string) =>
       foldersOf(`test/modules/${below}`).filter((name) => !foldersOf(`src/${below}`).includes(name))
     expect(unmatched('')).toEqual(['bench'])
-    // `notes` is the example service of src/services/README.md.
-    expect(unmatched('services')).toEqual(['notes'])
+    // `notes` is the example service of src/features/README.md.
+    expect(unmatched('features')).toEqual(['notes'])
   })
 
   test('the top level has only the allowed files and folders', () => {
@@ -200,27 +200,27 @@ describe('planted violations of the layer table are caught', () => {
     ['src/node/x.ts', "import { a } from '../../test/sim/world.ts'", 'outside of src'],
     ['src/node/x.ts', "import { a } from './contract'", 'without .ts'],
     ['src/console/x.tsx', "import { a } from '../base/ids.ts'", 'only over HTTP'],
-    ['src/console/x.tsx', "import type { A } from '../services/bans/routes.ts'", 'only over HTTP'],
+    ['src/console/x.tsx', "import type { A } from '../features/bans/routes.ts'", 'only over HTTP'],
     ['src/api-client/client.ts', "import { a } from './contract.ts'", 'only types'],
-    ['src/cli/x.ts', "import { a } from '../services/bans/routes.ts'", 'only types'],
+    ['src/cli/x.ts', "import { a } from '../features/bans/routes.ts'", 'only types'],
     ['src/telemetry/x.ts', "import { Type } from '@sinclair/typebox'", 'only types'],
     ['src/api/x.ts', "import { a } from '../console/format.ts'", 'only over HTTP'],
-    ['src/stream/x.ts', "import type { A } from '../services/streams/admin.ts'", 'above stream'],
+    ['src/stream/x.ts', "import type { A } from '../features/stream/admin.ts'", 'above stream'],
     ['src/stream/x.ts', "import { a } from '../api/define-route.ts'", 'above stream'],
-    ['src/api/x.ts', "import type { A } from '../services/index.ts'", 'above api'],
-    ['src/config/x.ts', "import type { A } from '../services/delayed/admin.ts'", 'above config'],
-    ['src/services/bans/cli/x.ts', "import { a } from '../admin.ts'", 'only types'],
-    ['src/services/retain/wiring.ts', "import { a } from '../../retain/store/codec.ts'", 'only through src/retain/'],
-    ['src/services/streams/cli/x.ts', "import { a } from '../../../stream/store/a.ts'", 'only through src/stream/'],
-    ['src/services/bans/admin.ts', "import type { A } from './wiring.ts'", 'above services'],
-    ['src/services/bans/wiring.ts', "import { a } from './cli/command.ts'", 'above node'],
-    ['src/services/bans/cli/x.ts', "import { a } from '../routes.ts'", 'only types'],
-    ['src/services/bans/x.ts', "import { a } from '../rules/index.ts'", 'only through src/services/'],
-    ['src/services/streams/x.ts', "import type { A } from '../../node/services.ts'", 'above services'],
-    ['src/services/streams/x.ts', "import { a } from '../../inbox/client.ts'", 'only through src/inbox/index.ts'],
-    ['src/node/x.ts', "import { a } from '../services/streams/index.ts'", 'only through src/services/'],
-    ['src/cli/x.ts', "import { a } from '../services/index.ts'", 'only types'],
-    ['src/console/x.tsx', "import { a } from '../services/index.ts'", 'only over HTTP'],
+    ['src/api/x.ts', "import type { A } from '../features/index.ts'", 'above api'],
+    ['src/config/x.ts', "import type { A } from '../features/delayed/admin.ts'", 'above config'],
+    ['src/features/bans/cli/x.ts', "import { a } from '../admin.ts'", 'only types'],
+    ['src/features/retain/wiring.ts', "import { a } from '../../retain/store/codec.ts'", 'only through src/retain/'],
+    ['src/features/stream/cli/x.ts', "import { a } from '../../../stream/store/a.ts'", 'only through src/stream/'],
+    ['src/features/bans/admin.ts', "import type { A } from './wiring.ts'", 'above features'],
+    ['src/features/bans/wiring.ts', "import { a } from './cli/command.ts'", 'above node'],
+    ['src/features/bans/cli/x.ts', "import { a } from '../routes.ts'", 'only types'],
+    ['src/features/bans/x.ts', "import { a } from '../rules/index.ts'", 'only through src/features/'],
+    ['src/features/stream/x.ts', "import type { A } from '../../node/services.ts'", 'above features'],
+    ['src/features/stream/x.ts', "import { a } from '../../inbox/client.ts'", 'only through src/inbox/index.ts'],
+    ['src/node/x.ts', "import { a } from '../features/stream/index.ts'", 'only through src/features/'],
+    ['src/cli/x.ts', "import { a } from '../features/index.ts'", 'only types'],
+    ['src/console/x.tsx', "import { a } from '../features/index.ts'", 'only over HTTP'],
     ['src/main.ts', "import { a } from './inbox/client.ts'", 'only through src/inbox/index.ts'],
   ]
   test.each(cases)('%s: %s', (path, text, problem) => {
@@ -245,8 +245,8 @@ describe('planted violations of the layer table are caught', () => {
   test('allowed imports pass', () => {
     const descriptor =
       "import { a } from '../../delayed/store/schema.ts'\nimport { b } from '../../api/define-route.ts'"
-    expect(checkImports('src/services/delayed/x.ts', descriptor)).toEqual([])
-    expect(checkImports('src/cli/x.ts', "const a = await import('../services/index.ts')")).toEqual([])
+    expect(checkImports('src/features/delayed/x.ts', descriptor)).toEqual([])
+    expect(checkImports('src/cli/x.ts', "const a = await import('../features/index.ts')")).toEqual([])
     expect(checkImports('src/inbox/client.ts', "import { a } from '../dist/index.ts'")).toEqual([])
     expect(checkImports('src/dist/client.ts', "import { a } from './store/schema.ts'")).toEqual([])
     expect(checkImports('src/mqtt/x.ts', "import { a } from '../kv/range/range.ts'\nimport b from 'ws'")).toEqual([])

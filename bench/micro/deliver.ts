@@ -6,7 +6,7 @@
  */
 import { systemClock } from '../../src/base/time/clock.ts'
 import type { Dist } from '../../src/dist/index.ts'
-import type { TenantId } from '../../src/model/ids.ts'
+import type { TenantId } from '../../src/domain/ids.ts'
 import { encodePacket, FRAME_READY, FrameReader, PublishView, parsePublish } from '../../src/mqtt/codec/index.ts'
 import { FlushQueue } from '../../src/mqtt/connection/flush-queue.ts'
 import { WriteBuffer } from '../../src/mqtt/connection/write-buffer.ts'

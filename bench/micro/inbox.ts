@@ -7,11 +7,11 @@
 
 import { silentLogger } from '../../src/base/logging.ts'
 import { systemClock, systemRandom } from '../../src/base/time/clock.ts'
+import type { InboxId, TenantId } from '../../src/domain/ids.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/domain/message.ts'
 import { createInbox, type Feed, type InsertTarget, type SessionHandle } from '../../src/inbox/index.ts'
 import { MemoryEngine } from '../../src/kv/engine/memory/engine.ts'
 import { Store } from '../../src/kv/store/store.ts'
-import type { InboxId, TenantId } from '../../src/model/ids.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../src/model/message.ts'
 import { ClusterOfOne, LEASE_PORTS } from '../../test/support/cluster-of-one.ts'
 import { readParts, realScheduler } from '../../test/support/scheduler.ts'
 

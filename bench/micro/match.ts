@@ -9,8 +9,8 @@ import type { RouteChange } from '../../src/dist/index.ts'
 import { Interner, LevelBuffer } from '../../src/dist/match/interner.ts'
 import { RouteTable } from '../../src/dist/match/table.ts'
 import { RouteTrie } from '../../src/dist/match/trie.ts'
+import type { InboxId, TenantId } from '../../src/domain/ids.ts'
 import type { RangeDescriptor, Reader } from '../../src/kv/range/coprocessor.ts'
-import type { InboxId, TenantId } from '../../src/model/ids.ts'
 import { realScheduler } from '../../test/support/scheduler.ts'
 
 const TENANT = 'default' as TenantId

@@ -8,8 +8,8 @@ import { type Acl, AclIndex } from '../../src/auth/acl.ts'
 import { parseAclFile } from '../../src/auth/users-file.ts'
 import { silentLogger } from '../../src/base/logging.ts'
 import { systemClock } from '../../src/base/time/clock.ts'
+import type { TenantId } from '../../src/domain/ids.ts'
 import { EventBus } from '../../src/events/index.ts'
-import type { TenantId } from '../../src/model/ids.ts'
 
 const ROUNDS = 20
 const CALLS = 20_000

@@ -10,7 +10,7 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { silentLogger } from '../../src/base/logging.ts'
 import { systemClock, systemRandom } from '../../src/base/time/clock.ts'
-import type { NodeId } from '../../src/model/ids.ts'
+import type { NodeId } from '../../src/domain/ids.ts'
 import {
   bytesCodec,
   type LinkKind,

@@ -6,8 +6,8 @@
  */
 
 import { silentLogger } from '../../src/base/logging.ts'
-import type { TenantId } from '../../src/model/ids.ts'
-import { DEFAULT_TENANT } from '../../src/model/ids.ts'
+import type { TenantId } from '../../src/domain/ids.ts'
+import { DEFAULT_TENANT } from '../../src/domain/ids.ts'
 import { TenantTraffic } from '../../src/mqtt/index.ts'
 import { MetricReader } from '../../src/telemetry/metric-reader.ts'
 import { Exposition } from '../../src/telemetry/prometheus.ts'

@@ -1,7 +1,7 @@
 /** The types of every operation, derived from the routes. Clients import only types from here, and so load no server code. */
 
 import type { ParamsIn } from '../api/define-route.ts'
-import type { Route } from '../services/operations.ts'
+import type { Route } from '../features/operations.ts'
 
 type TypesByName = { [Types in NonNullable<Route['types']> as Types['name']]: Types }
 type TypesOf<Name extends Operation> = TypesByName[Name]

@@ -1,6 +1,6 @@
 /** Declares routes. The types of a handler, and of a client's call, are derived from the route's name and schemas. */
 import type { Static, TObject, TProperties, TSchema } from '@sinclair/typebox'
-import type { TenantId } from '../model/ids.ts'
+import type { TenantId } from '../domain/ids.ts'
 import type { ApiRequest, ApiRoute, Download, RouteOptions } from './routes.ts'
 import type { Output } from './schema.ts'
 import type { EventSink } from './sse.ts'

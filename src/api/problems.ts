@@ -1,7 +1,7 @@
 import type { DeviceSecret } from '../auth/device-secrets.ts'
 import { InterruptedImport } from '../auth/device-secrets.ts'
 import { BrokerError, type ErrorCode } from '../base/errors.ts'
-import { TenantInactive } from '../model/refusals.ts'
+import { TenantInactive } from '../domain/refusals.ts'
 import { InvalidRule, type RuleProblem } from '../rules/contract.ts'
 
 /** Error codes that only the HTTP layer produces. */

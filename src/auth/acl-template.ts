@@ -1,5 +1,5 @@
-import { findStray, withoutStrays } from '../model/stray-characters.ts'
-import { isShared, isValidTopicFilter } from '../model/topic.ts'
+import { findStray, withoutStrays } from '../domain/stray-characters.ts'
+import { isShared, isValidTopicFilter } from '../domain/topic.ts'
 
 /** The client for which the ACL is evaluated. */
 export interface AclSubject {

@@ -1,5 +1,5 @@
 import { globMatches } from '../base/text/glob.ts'
-import { hasWildcard, isShared, parseSharedFilter, topicMatches } from '../model/topic.ts'
+import { hasWildcard, isShared, parseSharedFilter, topicMatches } from '../domain/topic.ts'
 import type { AclSubject, TopicTemplate } from './acl-template.ts'
 import { filterCovers, filtersOverlap } from './filter-subset.ts'
 import { deniesDelay, deniesGroup, deniesStream, isStreamRule } from './prefix-rules.ts'

@@ -1,4 +1,4 @@
-import { DEFAULT_TENANT } from '../model/ids.ts'
+import { DEFAULT_TENANT } from '../domain/ids.ts'
 import type { UserLimits } from '../tenant/user-limits.ts'
 import { type Acl, AclIndex, type ClientAcl } from './acl.ts'
 import type { Guests } from './file-options.ts'

@@ -1,4 +1,4 @@
-import { findStrayInPattern, strayWarnings } from '../model/stray-characters.ts'
+import { findStrayInPattern, strayWarnings } from '../domain/stray-characters.ts'
 import type { Acl } from './acl.ts'
 import { MosquittoAcl } from './mosquitto-acl.ts'
 import type { UsersFile } from './users-file.ts'

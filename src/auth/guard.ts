@@ -3,8 +3,8 @@ import { errorMessage } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import { isPromise } from '../base/scheduling/is-promise.ts'
-import { DEFAULT_TENANT, isTenantName } from '../model/ids.ts'
-import type { Message, QoS } from '../model/message.ts'
+import { DEFAULT_TENANT, isTenantName } from '../domain/ids.ts'
+import type { Message, QoS } from '../domain/message.ts'
 import type {
   AuthPlugin,
   AuthRequest,

@@ -1,6 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
 import { detached } from '../base/text/detached.ts'
-import { DEFAULT_TENANT, isTenantName, type TenantId } from '../model/ids.ts'
+import { DEFAULT_TENANT, isTenantName, type TenantId } from '../domain/ids.ts'
 import type { AuthRequest, AuthResult, ClientCertificate, LoginDiagnosis } from '../plugin/contract.ts'
 
 /** A field of a certificate's subject (X.509 attribute CN, O or OU). */

@@ -1,6 +1,6 @@
 import type { MetricLabels, MetricSink } from '../base/metrics.ts'
 import { isPromise } from '../base/scheduling/is-promise.ts'
-import type { Message } from '../model/message.ts'
+import type { Message } from '../domain/message.ts'
 import type {
   AuthRequest,
   AuthResult,

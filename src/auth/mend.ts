@@ -3,6 +3,7 @@
  * an operator can list, change and delete them. A lost user or token needs none: it cannot log in.
  */
 
+import { DEFAULT_TENANT } from '../domain/ids.ts'
 import type { Mend } from '../kv/mend/mend.ts'
 import { under } from '../kv/range/reconcile.ts'
 import type { RecordKey, RecordTable } from '../kv/records/contract.ts'
@@ -15,7 +16,6 @@ import {
   recordKey,
   recordValue,
 } from '../kv/records/schema.ts'
-import { DEFAULT_TENANT } from '../model/ids.ts'
 import { encodeBan } from './bans/records.ts'
 import { FIRST_USER_MARKER } from './builtin/first-user.ts'
 import { DEFAULT_ROLE, decodeUser, encodeRole } from './builtin/records.ts'

@@ -1,6 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
-import { findStray, findStrayInPattern, strayWarnings } from '../model/stray-characters.ts'
-import { isShared, isValidTopicFilter } from '../model/topic.ts'
+import { findStray, findStrayInPattern, strayWarnings } from '../domain/stray-characters.ts'
+import { isShared, isValidTopicFilter } from '../domain/topic.ts'
 import { type AclEntry, type AclMode, ClientAcl } from './acl.ts'
 import type { AclSubject } from './acl-template.ts'
 import { splitUserName, type UserNameReader } from './identity.ts'

@@ -1,4 +1,4 @@
-import { findStrayInPattern, strayWarnings } from '../model/stray-characters.ts'
+import { findStrayInPattern, strayWarnings } from '../domain/stray-characters.ts'
 import type { Permissions } from '../plugin/contract.ts'
 import { type Acl, AclIndex, type AclRule } from './acl.ts'
 import type { AclSubject } from './acl-template.ts'

@@ -3,7 +3,7 @@
  * these rules can only forbid it in addition. No other rule counts here, so that a final `deny #` or a default of deny does not
  * keep a client from replaying or delaying the topics that it may use.
  */
-import { parseSharedFilter, topicMatches } from '../model/topic.ts'
+import { parseSharedFilter, topicMatches } from '../domain/topic.ts'
 import { filterCovers, filtersOverlap } from './filter-subset.ts'
 
 interface PrefixRule {

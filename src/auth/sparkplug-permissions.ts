@@ -3,8 +3,8 @@
  * client's {@link Permissions}, so wrapping them covers all of those ways, for every provider.
  */
 import { isPromise } from '../base/scheduling/is-promise.ts'
-import type { QoS } from '../model/message.ts'
-import { originalFilter } from '../model/sparkplug.ts'
+import type { QoS } from '../domain/message.ts'
+import { originalFilter } from '../domain/sparkplug.ts'
 import type { Identity, Permissions, SubscribeDecision } from '../plugin/contract.ts'
 
 type Decision = SubscribeDecision | Promise<SubscribeDecision>

@@ -1,5 +1,5 @@
-import { DEFAULT_TENANT } from '../model/ids.ts'
-import type { QoS } from '../model/message.ts'
+import { DEFAULT_TENANT } from '../domain/ids.ts'
+import type { QoS } from '../domain/message.ts'
 import {
   type AnyCommand,
   type AnyFlags,

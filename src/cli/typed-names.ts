@@ -1,6 +1,6 @@
 /** Checks the names and topics on a command line for stray characters, such as a trailing space. */
 
-import { findStray, findStrayInFilter, strayWarnings } from '../model/stray-characters.ts'
+import { findStray, findStrayInFilter, strayWarnings } from '../domain/stray-characters.ts'
 import type { Command } from './commander.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { printFailure } from './report-error.ts'

@@ -1,7 +1,7 @@
 import { compareUtf16 } from '../base/collections/top-k.ts'
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
 import type { Clock } from '../base/time/clock.ts'
-import type { NodeId } from '../model/ids.ts'
+import type { NodeId } from '../domain/ids.ts'
 import { identityOf, parentOf, rpcAddressOf } from './member-metadata.ts'
 import {
   type MemberRecord,

@@ -1,4 +1,4 @@
-import type { NodeId } from '../model/ids.ts'
+import type { NodeId } from '../domain/ids.ts'
 import type { MemberRecord, Metadata, UnderlayPort } from './underlay/index.ts'
 import { addressOf, endpointOf } from './underlay/shell/addresses.ts'
 

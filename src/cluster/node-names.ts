@@ -1,7 +1,7 @@
 import { BrokerError } from '../base/errors.ts'
 import type { Member } from '../cluster/member-list.ts'
 import { ID_PREFIX_LENGTH, resolveMembers } from '../cluster/resolve-member.ts'
-import { type NodeId, replaceNodeIds } from '../model/ids.ts'
+import { type NodeId, replaceNodeIds } from '../domain/ids.ts'
 
 /** Translates between node ids and the node names that operators use. A worker has the name of its node. */
 export class NodeNames {

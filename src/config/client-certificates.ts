@@ -1,5 +1,5 @@
 /** Checks that a listener's options for client certificates fit together. */
-import { isTenantName } from '../model/ids.ts'
+import { isTenantName } from '../domain/ids.ts'
 import { usesTls } from '../mqtt/listener/types.ts'
 import type { ListenerConfig } from './schema.ts'
 

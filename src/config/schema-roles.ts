@@ -4,8 +4,8 @@ import { decodeRole, encodeRole, type Role, USER_LIMITS } from '../auth/builtin/
 import { parseRuleLine } from '../auth/builtin/rule-lines.ts'
 import { BrokerError, errorMessage } from '../base/errors.ts'
 import type { OptionValues, RecordsOption } from '../base/options/option.ts'
-import { DEFAULT_TENANT } from '../model/ids.ts'
-import { findStrayInPattern, strayWarnings } from '../model/stray-characters.ts'
+import { DEFAULT_TENANT } from '../domain/ids.ts'
+import { findStrayInPattern, strayWarnings } from '../domain/stray-characters.ts'
 import { USER_LIMIT_OPTIONS } from '../tenant/user-limits.ts'
 
 type Unset<Options> = { [Name in keyof Options]: Omit<Options[Name], 'default'> & { readonly default: null } }

@@ -2,8 +2,8 @@
 
 import { isMapping } from '../base/options/mapping.ts'
 import type { GroupOption, OptionTable, RecordsOption, StringOption } from '../base/options/option.ts'
+import { isTenantName, type TenantId } from '../domain/ids.ts'
 import { ReservedTopics } from '../events/index.ts'
-import { isTenantName, type TenantId } from '../model/ids.ts'
 import { compileRules } from '../rules/compile.ts'
 import { describeWarning, InvalidRule, RULE_NAME_PATTERN, type RuleHost } from '../rules/contract.ts'
 import { readDefinitions } from '../rules/definition.ts'

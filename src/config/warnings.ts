@@ -1,5 +1,5 @@
 import { ruleFilterWarnings } from '../connectors/filter-warnings.ts'
-import { findStrayInFilter, strayWarnings } from '../model/stray-characters.ts'
+import { findStrayInFilter, strayWarnings } from '../domain/stray-characters.ts'
 import { servesHttp, usesTls, usesWebSocket } from '../mqtt/listener/types.ts'
 import { postgresWarnings } from '../postgres-client/postgres.ts'
 import { presencePatternWarnings } from '../tenant/presence-clients.ts'

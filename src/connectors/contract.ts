@@ -14,10 +14,10 @@ import type { OptionTable, OptionValues } from '../base/options/option.ts'
 import type { CivilMs } from '../base/time/civil-time.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { Gate } from '../cluster/feature-gates.ts'
+import type { NodeId, TenantId } from '../domain/ids.ts'
+import type { Message } from '../domain/message.ts'
 import type { DropReason } from '../events/index.ts'
 import type { DeadLetter, NewDeadLetter } from '../inbox/index.ts'
-import type { NodeId, TenantId } from '../model/ids.ts'
-import type { Message } from '../model/message.ts'
 import type { CommonOptions, DefinitionProblem, OUT_RULE_OPTIONS, TLS_OPTIONS } from './options.ts'
 
 /**

@@ -3,7 +3,7 @@
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../base/bytes/binary.ts'
 import type { CivilMs } from '../base/time/civil-time.ts'
-import type { Message, QoS } from '../model/message.ts'
+import type { Message, QoS } from '../domain/message.ts'
 import { decodeForwarded } from '../mqtt/codec/index.ts'
 import type { BrokerEvent } from '../plugin/contract.ts'
 import type { OutboundMessage } from './contract.ts'

@@ -1,5 +1,5 @@
 import { isMapping } from '../base/options/mapping.ts'
-import { findStrayInFilter, strayWarnings } from '../model/stray-characters.ts'
+import { findStrayInFilter, strayWarnings } from '../domain/stray-characters.ts'
 
 /** Returns a warning for each rule whose filter looks mistyped. The definition need not have been validated. */
 export function ruleFilterWarnings(definition: unknown): string[] {

@@ -1,5 +1,5 @@
 import type { OptionTable, OptionValues } from '../base/options/option.ts'
-import { NO_LIMIT } from '../model/queue-limits.ts'
+import { NO_LIMIT } from '../domain/queue-limits.ts'
 
 /** Maximum rules in each direction of one connector. */
 export const RULES_MAX = 64

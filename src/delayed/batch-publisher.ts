@@ -1,7 +1,7 @@
 import { isTemporary } from '../base/errors.ts'
-import type { InboxId, TenantId } from '../model/ids.ts'
-import type { Message } from '../model/message.ts'
-import { isOverQuota, MessageBarred, MessageRefused, RetainedOverQuota } from '../model/refusals.ts'
+import type { InboxId, TenantId } from '../domain/ids.ts'
+import type { Message } from '../domain/message.ts'
+import { isOverQuota, MessageBarred, MessageRefused, RetainedOverQuota } from '../domain/refusals.ts'
 import type { DelayedMessage } from './contract.ts'
 
 /** The one publisher that inboxes record for all delayed messages. No client id can begin with U+0001. */

@@ -1,5 +1,5 @@
-import type { TenantId } from '../model/ids.ts'
-import type { Message } from '../model/message.ts'
+import type { TenantId } from '../domain/ids.ts'
+import type { Message } from '../domain/message.ts'
 
 /** The client that published a delayed message. It is authorized again when the message is due. */
 export interface DelayedSender {

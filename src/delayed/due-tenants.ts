@@ -1,6 +1,6 @@
 import { SortedMap } from '../base/collections/sorted-map.ts'
 import { compareUtf16 } from '../base/collections/top-k.ts'
-import type { TenantId } from '../model/ids.ts'
+import type { TenantId } from '../domain/ids.ts'
 import type { TenantUpdate } from './store/coprocessor.ts'
 
 const TIME_DIGITS = 20

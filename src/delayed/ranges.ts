@@ -1,5 +1,5 @@
+import type { TenantId } from '../domain/ids.ts'
 import type { RangeClient } from '../kv/client/client.ts'
-import type { TenantId } from '../model/ids.ts'
 import type { DelayedCommand, DelayedResponse } from './store/codec.ts'
 import type { DelayedQuery, DelayedQueryResult } from './store/queries.ts'
 import { tenantStart } from './store/schema.ts'

@@ -2,11 +2,11 @@ import { BrokerError } from '../base/errors.ts'
 import { toCivil } from '../base/time/civil-time.ts'
 import type { Clock } from '../base/time/clock.ts'
 import type { Gate } from '../cluster/feature-gates.ts'
+import type { TenantId } from '../domain/ids.ts'
+import { isShared, isValidTopicFilter, isValidTopicName } from '../domain/topic.ts'
 import type { ReservedTopics } from '../events/index.ts'
 import type { KeySpace } from '../kv/client/client.ts'
 import { laterStart } from '../kv/engine/bytes.ts'
-import type { TenantId } from '../model/ids.ts'
-import { isShared, isValidTopicFilter, isValidTopicName } from '../model/topic.ts'
 import type {
   CancelOutcome,
   DelayedMessage,

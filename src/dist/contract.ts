@@ -1,6 +1,6 @@
-import type { InboxId, TenantId } from '../model/ids.ts'
-import type { QoS } from '../model/message.ts'
-import type { SharedFilter } from '../model/topic.ts'
+import type { InboxId, TenantId } from '../domain/ids.ts'
+import type { QoS } from '../domain/message.ts'
+import type { SharedFilter } from '../domain/topic.ts'
 
 /**
  * The `dist` service stores subscription routes and matches topics against them.

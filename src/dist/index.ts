@@ -1,7 +1,7 @@
 import type { Clock } from '../base/time/clock.ts'
+import type { TenantId } from '../domain/ids.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
 import type { ServeOptions } from '../kv/store/options.ts'
-import type { TenantId } from '../model/ids.ts'
 import type { Holder } from '../rpc/access/fair-pool.ts'
 import type { Dist, GroupQueues, NearMisses, Receiver, RouteChange, RouteWatch } from './contract.ts'
 import { RouteTable, type RouteTableOptions } from './match/table.ts'

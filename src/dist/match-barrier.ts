@@ -3,10 +3,10 @@ import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import { coalesce } from '../base/scheduling/coalesce.ts'
 import type { Scheduler } from '../base/scheduling/scheduler.ts'
 import type { Clock } from '../base/time/clock.ts'
+import type { TenantId } from '../domain/ids.ts'
 import { HOLD_MS } from '../kv/client/client.ts'
 import { FIRST_KEY, overlaps, subtract } from '../kv/engine/bytes.ts'
 import type { LeasedSpan, MatchLeases } from '../kv/lease-driver/match-leases.ts'
-import type { TenantId } from '../model/ids.ts'
 import { LAST_KEY, tenantEnd, tenantStart } from './store/schema.ts'
 
 /**

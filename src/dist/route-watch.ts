@@ -1,5 +1,5 @@
 import { BrokerError } from '../base/errors.ts'
-import type { TenantId } from '../model/ids.ts'
+import type { TenantId } from '../domain/ids.ts'
 import type { Charge } from '../rpc/access/caller-memory.ts'
 import { FairPool, remoteHolder } from '../rpc/access/fair-pool.ts'
 import type { Receiver, RouteChange, RouteWatch } from './contract.ts'

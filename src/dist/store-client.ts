@@ -1,7 +1,7 @@
 import { BrokerError } from '../base/errors.ts'
+import { DEFAULT_TENANT, type TenantId } from '../domain/ids.ts'
+import { isShared, isValidTopicFilter } from '../domain/topic.ts'
 import type { RangeClient } from '../kv/client/client.ts'
-import { DEFAULT_TENANT, type TenantId } from '../model/ids.ts'
-import { isShared, isValidTopicFilter } from '../model/topic.ts'
 import type { Holder } from '../rpc/access/fair-pool.ts'
 import type {
   Dist,

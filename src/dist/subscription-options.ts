@@ -1,4 +1,4 @@
-import type { QoS } from '../model/message.ts'
+import type { QoS } from '../domain/message.ts'
 import type { SubscriptionOptions } from './contract.ts'
 
 /**

@@ -1,5 +1,5 @@
 /** These types are part of the public API, `flockmq/plugin`. */
-import type { TenantId } from '../model/ids.ts'
+import type { TenantId } from '../domain/ids.ts'
 import type { EventType } from './catalogue.ts'
 
 /** An event about a client or a message. The types are listed in docs/events.md. */

@@ -1,5 +1,5 @@
 import type { MetricSink, MetricSource } from '../base/metrics.ts'
-import type { TenantId } from '../model/ids.ts'
+import type { TenantId } from '../domain/ids.ts'
 import { DROP_REASONS, type DropReason } from './catalogue.ts'
 import { RecentOverflows } from './recent-overflows.ts'
 

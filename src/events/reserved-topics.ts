@@ -1,5 +1,5 @@
-import type { TenantId } from '../model/ids.ts'
-import { topicMatches } from '../model/topic.ts'
+import type { TenantId } from '../domain/ids.ts'
+import { topicMatches } from '../domain/topic.ts'
 import type { TopicSink } from './sinks/topic.ts'
 
 /**

@@ -1,6 +1,6 @@
+import type { GroupSettings } from '../domain/group-settings.ts'
+import type { NodeId, TenantId } from '../domain/ids.ts'
 import type { GroupKey } from '../inbox/index.ts'
-import type { GroupSettings } from '../model/group-settings.ts'
-import type { NodeId, TenantId } from '../model/ids.ts'
 
 /** Declares the group `$share/NAME/FILTER`. A tenant has at most one definition with a name. */
 export interface GroupDefinition extends GroupSettings {

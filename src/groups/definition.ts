@@ -3,9 +3,9 @@
 import { BrokerError } from '../base/errors.ts'
 import type { MapOption, OptionTable, OptionValues } from '../base/options/option.ts'
 import { invalidOptions, type OptionProblem, quoted, readOptions } from '../base/options/option-mapping.ts'
-import type { GroupSettings } from '../model/group-settings.ts'
-import { isTenantName, type TenantId } from '../model/ids.ts'
-import { filterProblem } from '../model/topic.ts'
+import type { GroupSettings } from '../domain/group-settings.ts'
+import { isTenantName, type TenantId } from '../domain/ids.ts'
+import { filterProblem } from '../domain/topic.ts'
 import type { GroupDefinition } from './contract.ts'
 
 /** The limits on the groups of one configuration file. */

@@ -1,7 +1,7 @@
 import { nullIfNotFound } from '../base/errors.ts'
 import type { SubscriptionOptions } from '../dist/index.ts'
-import type { InboxId, TenantId } from '../model/ids.ts'
-import type { QoS } from '../model/message.ts'
+import type { InboxId, TenantId } from '../domain/ids.ts'
+import type { QoS } from '../domain/message.ts'
 import { PAYLOAD_ROLE } from '../rpc/access/api-roles.ts'
 import {
   type ExpireSessionsResponse,

@@ -1,4 +1,4 @@
-import type { Message } from '../model/message.ts'
+import type { Message } from '../domain/message.ts'
 import type { ConnectorInboxes } from './connectors/contract.ts'
 import type { FeedCalls } from './feed/contract.ts'
 import type { GroupCalls, TransientQueues } from './groups/contract.ts'

@@ -1,5 +1,5 @@
-import type { InboxId, TenantId } from '../model/ids.ts'
-import type { SharedFilter } from '../model/topic.ts'
+import type { InboxId, TenantId } from '../domain/ids.ts'
+import type { SharedFilter } from '../domain/topic.ts'
 
 export interface InboxKey {
   tenant: TenantId

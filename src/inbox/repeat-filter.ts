@@ -8,9 +8,9 @@
 import { heapCapacity } from '../base/collections/capacity.ts'
 import { Fifo } from '../base/collections/fifo.ts'
 import { textBytes } from '../base/text/text-bytes.ts'
-import type { TenantId } from '../model/ids.ts'
-import type { Message } from '../model/message.ts'
-import { isPresenceState } from '../model/presence.ts'
+import type { TenantId } from '../domain/ids.ts'
+import type { Message } from '../domain/message.ts'
+import { isPresenceState } from '../domain/presence.ts'
 
 /** Identifies a persistent session's QoS 2 publish, a will, a delayed message, or a rule's output for one of them. */
 export interface Identity {

@@ -1,6 +1,6 @@
 import type { Scheduler } from '../base/scheduling/scheduler.ts'
 import { type Random, systemRandom, within } from '../base/time/clock.ts'
-import type { SpaceCeilings } from '../model/space-ceiling.ts'
+import type { SpaceCeilings } from '../domain/space-ceiling.ts'
 import { ExpirySweeper } from './backlog/expiry-sweeper.ts'
 import { connectorInboxes } from './connectors/connector-inboxes.ts'
 import type {

@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream'
 import { Fifo } from '../base/collections/fifo.ts'
 import { BrokerError, errorMessage } from '../base/errors.ts'
-import type { QoS } from '../model/message.ts'
+import type { QoS } from '../domain/message.ts'
 import { type PublishOut, publishSize, writePublish } from '../mqtt/codec/encode-publish.ts'
 import type { Ack, Connack, Connect, Ping, Publish, Suback, Subscription, Unsuback } from '../mqtt/codec/packet.ts'
 import { REASON, reasonName } from '../mqtt/codec/reason.ts'

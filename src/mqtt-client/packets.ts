@@ -5,8 +5,8 @@
  */
 import mqttPacket, { type IPublishPacket, type Packet as LibraryPacket, type Parser } from 'mqtt-packet'
 import { BrokerError, errorMessage } from '../base/errors.ts'
-import type { QoS } from '../model/message.ts'
-import { isValidTopicName } from '../model/topic.ts'
+import type { QoS } from '../domain/message.ts'
+import { isValidTopicName } from '../domain/topic.ts'
 import { decodePacket } from '../mqtt/codec/decode.ts'
 import type {
   Ack,

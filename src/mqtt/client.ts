@@ -1,6 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
 import type { Member } from '../cluster/member-list.ts'
-import type { NodeId, TenantId } from '../model/ids.ts'
+import type { NodeId, TenantId } from '../domain/ids.ts'
 import type {
   ListLocalSubscribersRequest,
   ListLocalSubscribersResponse,

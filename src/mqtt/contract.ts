@@ -1,16 +1,16 @@
 import type { BanList, FlappingOptions } from '../auth/index.ts'
 import type { QueueingDelay } from '../base/scheduling/queueing-delay.ts'
 import type { ListConsumers } from './admission/index.ts'
+import type { Dependencies } from './dependencies.ts'
 import type { AddressObserver, Metadata } from './lifecycle/exclusions.ts'
 import type { UserConnections } from './lifecycle/user-connections.ts'
 import type { CertificatesInUse } from './listener/certificate-reloader.ts'
 import type { ListenerOptions, SocketHandoff } from './listener/index.ts'
 import type { MemoryLimits } from './memory/controller.ts'
 import type { Barriers } from './routing/barriers.ts'
-import type { Services } from './services.ts'
 
-/** The services that the MQTT server depends on, supplied by the composition root. */
-export type MqttParts = Services<
+/** The parts that the MQTT server depends on, supplied by the composition root. */
+export type MqttParts = Dependencies<
   | 'router'
   | 'table'
   | 'dist'

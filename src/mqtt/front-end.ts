@@ -6,14 +6,15 @@ import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import { wallClock } from '../base/time/clock.ts'
 import { nextMultiple } from '../base/time/next-multiple.ts'
 import type { HealthReason } from '../cluster/health.ts'
+import type { TenantId } from '../domain/ids.ts'
 import { EndedSessionLog } from '../events/index.ts'
-import type { TenantId } from '../model/ids.ts'
 import type { TenantSettings } from '../plugin/index.ts'
 import { PresenceClients } from '../tenant/index.ts'
 import { AdmissionControl, type Ticket } from './admission/index.ts'
 import { REASON } from './codec/index.ts'
 import { FlushQueue } from './connection/flush-queue.ts'
 import type { MqttOptions, MqttParts } from './contract.ts'
+import type { MqttDependencies } from './dependencies.ts'
 import { HttpDeviceServer } from './http/server.ts'
 import { DeferredCleanStarts } from './lifecycle/deferred-clean-start.ts'
 import { Exclusions } from './lifecycle/exclusions.ts'
@@ -22,7 +23,7 @@ import { LocalClients } from './lifecycle/local-clients.ts'
 import { OpenSessions } from './lifecycle/open-sessions.ts'
 import { QueueLimitUpdates } from './lifecycle/queue-limit-updates.ts'
 import { Redirector } from './lifecycle/redirector.ts'
-import { type DriverServices, SessionDriver } from './lifecycle/session-driver.ts'
+import { type DriverDependencies, SessionDriver } from './lifecycle/session-driver.ts'
 import { SessionMemory } from './lifecycle/session-memory.ts'
 import { UserConnections } from './lifecycle/user-connections.ts'
 import {
@@ -38,7 +39,6 @@ import {
 import { MemoryController } from './memory/controller.ts'
 import { ClientEvents } from './metrics/client-events.ts'
 import { Counters } from './metrics/counters.ts'
-import type { MqttServices } from './services.ts'
 import type { Refusal } from './session/effects.ts'
 import { renewedSettings } from './session/negotiate.ts'
 import { AclRevocation } from './subscriptions/acl-revocation.ts'
@@ -65,7 +65,7 @@ const NOT_JOINED: Refusal = {
 export class MqttServer implements MetricSource {
   readonly #parts: MqttParts
   #options: MqttOptions
-  readonly #services: DriverServices
+  readonly #deps: DriverDependencies
   readonly #localClients = new LocalClients<SessionDriver>((tenant, count) => this.#onConnectionCount(tenant, count))
   readonly #connections = new SlotList<SessionDriver>()
   /** Redirects clients to other nodes, for rebalancing and draining. */
@@ -100,21 +100,21 @@ export class MqttServer implements MetricSource {
     const holders = () => [...this.#connections].filter((each) => each.session.state !== 'closed' || each.isFinishing)
     this.#memory = new MemoryController({ ...parts, subscriptions: parts.table.memory, holders }, options)
     this.redirector = new Redirector(this.#connections, parts, (tenant) => parts.balancer.places?.(tenant) === true)
-    this.#services = this.#createServices()
+    this.#deps = this.#createServices()
     parts.table.quotas.useClients((tenant, id) => this.#localClients.get(tenant, id)?.session.identity?.user ?? null)
-    this.sessions = new OpenSessions(this.#localClients, this.#services)
-    this.#aclRevocation = new AclRevocation(this.#connections, this.#services)
+    this.sessions = new OpenSessions(this.#localClients, this.#deps)
+    this.#aclRevocation = new AclRevocation(this.#connections, this.#deps)
     const forHttp = options.listeners.filter(({ type }) => servesHttp(type))
     this.#http =
       forHttp.length === 0
         ? null
-        : new HttpDeviceServer(forHttp, this.#services, options.heldBytesMax, () => this.#unavailability())
+        : new HttpDeviceServer(forHttp, this.#deps, options.heldBytesMax, () => this.#unavailability())
   }
 
   /** Opens the listeners and starts accepting clients. */
   async start(): Promise<readonly Listener[]> {
     const { log, ticketSecrets } = this.#parts
-    const { admission, scheduler } = this.#services
+    const { admission, scheduler } = this.#deps
     const clock = wallClock(this.#parts.clock)
     this.#listeners = await openListeners(this.#options.listeners, this.accept.bind(this), {
       clock,
@@ -132,19 +132,17 @@ export class MqttServer implements MetricSource {
       // While connections wait for admission, a new one only joins them, which is cheap.
       pace: (accept) => (admission.hasWaiting ? accept() : scheduler.arrive(accept)),
     })
-    this.#services.exclusions.useListeners(this.#listeners)
+    this.#deps.exclusions.useListeners(this.#listeners)
     const forMqtt = this.#listeners.filter(({ type }) => !servesHttp(type))
     this.#ports = new ListenerPorts(forMqtt, this.#parts.clock, log)
     this.#listenerMetrics = new ListenerMetrics(this.#listeners)
     const unwatchSettings = this.#parts.settings.onChange((tenant, settings, before) => {
-      this.#services.presenceClients.settingsChanged(tenant, settings, before)
+      this.#deps.presenceClients.settingsChanged(tenant, settings, before)
       this.#changed.add(tenant)
       // This setting restricts what open connections may read, so it cannot wait for the next tick.
-      if (settings.sparkplugAware) this.#services.defer(() => this.#renewSettings())
+      if (settings.sparkplugAware) this.#deps.defer(() => this.#renewSettings())
     })
-    const unwatchStates = this.#parts.barriers?.states.watch(() =>
-      this.#services.defer(() => this.#aclRevocation.check()),
-    )
+    const unwatchStates = this.#parts.barriers?.states.watch(() => this.#deps.defer(() => this.#aclRevocation.check()))
     this.#endWatch = () => {
       unwatchSettings()
       unwatchStates?.()
@@ -160,7 +158,7 @@ export class MqttServer implements MetricSource {
    * its own pace.
    */
   async stop(msMax = STOP_MS_MAX): Promise<void> {
-    const { admission } = this.#services
+    const { admission } = this.#deps
     this.#stopping = true
     this.#parts.router.beginStop()
     this.#parts.table.keptRoutes?.suspend()
@@ -192,7 +190,7 @@ export class MqttServer implements MetricSource {
     this.#options = options
     this.#limitConnections()
     this.#memory.setLimits(options)
-    Object.assign(this.#services.limits, connectionLimitsOf(options))
+    Object.assign(this.#deps.limits, connectionLimitsOf(options))
     for (const { name, connectionsMax } of options.listeners) {
       const listener = this.#listeners.find((each) => each.name === name)
       listener?.setLimits(connectionsMax, options.connectionRatePerSecond)
@@ -218,7 +216,7 @@ export class MqttServer implements MetricSource {
   accept(transport: Transport, info: ConnectionInfo, ticket: Ticket | null = null): void {
     if (this.#stopping) return transport.destroy()
     if (servesHttp(info.type)) return this.#http!.accept(transport, info, ticket)
-    const driver = new SessionDriver(transport, info, this.#services, ticket)
+    const driver = new SessionDriver(transport, info, this.#deps, ticket)
     driver.whenReleased(this.#connections.add(driver))
   }
 
@@ -229,7 +227,7 @@ export class MqttServer implements MetricSource {
 
   /** Returns a notice while the server is overloaded. It stays ready, because it serves its clients. */
   health(): HealthReason[] {
-    return this.#services.admission.health()
+    return this.#deps.admission.health()
   }
 
   /** Why all new connections are refused for lack of memory, or null if they are not. */
@@ -238,8 +236,8 @@ export class MqttServer implements MetricSource {
   }
 
   collect(sink: MetricSink): void {
-    this.#services.admission.collect(sink)
-    this.#services.counters.collect(sink)
+    this.#deps.admission.collect(sink)
+    this.#deps.counters.collect(sink)
     this.#listenerMetrics?.collect(sink)
     this.#http?.collect(sink)
     this.#memory.collect(sink)
@@ -253,7 +251,7 @@ export class MqttServer implements MetricSource {
   /** Closes the connections in slices, because each takes tens of microseconds. Resolves when all have finished. */
   async #disconnectAll(): Promise<void> {
     const released: Promise<void>[] = []
-    await this.#services.scheduler.forEach('', this.#connections, (driver) => {
+    await this.#deps.scheduler.forEach('', this.#connections, (driver) => {
       released.push(driver.disconnect(SHUTDOWN.reasonCode, SHUTDOWN.reason).then(() => driver.finished))
     })
     for (const each of released) await each
@@ -274,7 +272,7 @@ export class MqttServer implements MetricSource {
     this.#renewSettings()
     this.#aclRevocation.check()
     if (++this.#round % ROUTE_RETRY_TICKS === 0) this.#parts.table.retryDeferred()
-    new ConnectionSweep(this.#connections, this.#services, this.#sessionMemory, readUntilMs).run(() => {
+    new ConnectionSweep(this.#connections, this.#deps, this.#sessionMemory, readUntilMs).run(() => {
       if (this.#ticks.isStopped) return
       this.#parts.traffic.endTick()
       this.#memory.tick()
@@ -300,7 +298,7 @@ export class MqttServer implements MetricSource {
       connection.renewSettings(renewed.settings)
     }
     this.#isRenewing = true
-    void this.#services.scheduler.forEach('', this.#connections, renew).then(() => {
+    void this.#deps.scheduler.forEach('', this.#connections, renew).then(() => {
       this.#isRenewing = false
       this.#renewSettings()
     })
@@ -309,8 +307,8 @@ export class MqttServer implements MetricSource {
   /** Returns why this process takes no HTTP request of any tenant, or null if it does. */
   #unavailability(): Refusal | null {
     if (this.#stopping) return SHUTDOWN
-    if (this.#services.exclusions.lacksMetadata) return NOT_JOINED
-    return this.redirector.refusal() ?? this.#overloadRefusal() ?? this.#services.exclusions.barred(null)
+    if (this.#deps.exclusions.lacksMetadata) return NOT_JOINED
+    return this.redirector.refusal() ?? this.#overloadRefusal() ?? this.#deps.exclusions.barred(null)
   }
 
   #overloadRefusal(): Refusal | null {
@@ -355,7 +353,7 @@ export class MqttServer implements MetricSource {
     return Math.min(connectionsMax - open, processConnectionsMax - this.#connections.size - waiting)
   }
 
-  #createServices(): DriverServices {
+  #createServices(): DriverDependencies {
     const parts = this.#parts
     const options = this.#options
     const counters = new Counters(parts.traffic, parts.clock)
@@ -372,7 +370,7 @@ export class MqttServer implements MetricSource {
       schedule: (resume) => parts.scheduler.add('admitted', { tenant: '', resume }),
       freeConnections: (waiting) => this.#freeConnections(waiting),
     })
-    const services: MqttServices = {
+    const deps: MqttDependencies = {
       ...parts,
       admission,
       counters,
@@ -402,8 +400,8 @@ export class MqttServer implements MetricSource {
       userConnections: parts.userConnections ?? new UserConnections(),
       queueLimitUpdates: new QueueLimitUpdates(parts),
       deferredCleanStarts: new DeferredCleanStarts(parts.inbox, parts.clock),
-      clientEvents: new ClientEvents(services),
-      ...services,
+      clientEvents: new ClientEvents(deps),
+      ...deps,
     }
   }
 }
@@ -417,7 +415,7 @@ function temporaryQuotaRefusal(reason: string): Refusal {
   return { reasonCode: REASON.QUOTA_EXCEEDED, reason, temporary: true }
 }
 
-function connectionLimitsOf(options: MqttOptions): MqttServices['limits'] {
+function connectionLimitsOf(options: MqttOptions): MqttDependencies['limits'] {
   return {
     packetBytesMax: options.packetBytesMax,
     connectTimeoutMs: options.connectTimeoutMs,

@@ -3,7 +3,7 @@
  * request names and fields are fixed by those nodes.
  */
 import { BrokerError, type ErrorCode } from '../base/errors.ts'
-import type { QoS } from '../model/message.ts'
+import type { QoS } from '../domain/message.ts'
 import type { Message } from '../rpc/generated/message.ts'
 import type { Client, MqttRpc, Subscribers } from '../rpc/generated/mqtt.ts'
 import type { CallContext, LegacyAdapter, Stub } from '../rpc/index.ts'

@@ -5,7 +5,7 @@
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../base/bytes/binary.ts'
 import { BrokerError } from '../base/errors.ts'
-import { NO_BYTES, type QoS } from '../model/message.ts'
+import { NO_BYTES, type QoS } from '../domain/message.ts'
 import type { Message } from '../rpc/generated/message.ts'
 import type { PublishBatchResponse, PublishOutcome, PublishResponse } from '../rpc/generated/mqtt.ts'
 import { type ForwardedProperties, reasonName } from './codec/index.ts'

@@ -1,6 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
 import type { Clock } from '../base/time/clock.ts'
-import type { TenantId } from '../model/ids.ts'
+import type { TenantId } from '../domain/ids.ts'
 import type { Message } from '../rpc/generated/message.ts'
 import type * as rpc from '../rpc/generated/mqtt.ts'
 import type { CallContext } from '../rpc/index.ts'

@@ -1,4 +1,4 @@
-import { PUBLISH_CALL_MS_MAX } from '../model/broadcast.ts'
+import { PUBLISH_CALL_MS_MAX } from '../domain/broadcast.ts'
 import { MQTT_PROTO, type MqttRpc } from '../rpc/generated/mqtt.ts'
 import type { ServiceDefinition } from '../rpc/index.ts'
 

@@ -1,7 +1,7 @@
 /** Checks the fields of gRPC requests. Every function throws INVALID_ARGUMENT with the name of the field. */
-import { isTenantName, type TenantId } from '../model/ids.ts'
-import type { QoS } from '../model/message.ts'
-import { isValidTopicFilter } from '../model/topic.ts'
+import { isTenantName, type TenantId } from '../domain/ids.ts'
+import type { QoS } from '../domain/message.ts'
+import { isValidTopicFilter } from '../domain/topic.ts'
 import type { Message } from '../rpc/generated/message.ts'
 import type { Redirect, SubscribeRequest } from '../rpc/generated/mqtt.ts'
 import { invalidField } from '../rpc/services/validate.ts'

@@ -1,7 +1,7 @@
 import { BrokerError } from '../base/errors.ts'
 import type { Clock } from '../base/time/clock.ts'
-import { NO_BYTES, NO_EXPIRY } from '../model/message.ts'
-import { isValidTopicName } from '../model/topic.ts'
+import { NO_BYTES, NO_EXPIRY } from '../domain/message.ts'
+import { isValidTopicName } from '../domain/topic.ts'
 import type { MqttParts } from '../mqtt/index.ts'
 import type { BrokerAccess } from '../plugin/index.ts'
 

@@ -11,7 +11,7 @@ import {
 } from '../cluster/member-metadata.ts'
 import type { MemberRecord, UnderlayPort } from '../cluster/underlay/index.ts'
 import { normalIp, parseEndpoint } from '../cluster/underlay/shell/addresses.ts'
-import type { NodeId } from '../model/ids.ts'
+import type { NodeId } from '../domain/ids.ts'
 import type { EncryptionStatus } from '../rpc/generated/node.ts'
 import { commonProtection, type Protection } from '../rpc/protection.ts'
 

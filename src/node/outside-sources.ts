@@ -1,5 +1,5 @@
 import { authProviders } from '../config/auth-providers.ts'
-import { DEFAULT_TENANT, type TenantId } from '../model/ids.ts'
+import { DEFAULT_TENANT, type TenantId } from '../domain/ids.ts'
 import type { NodeParts } from './wiring/parts.ts'
 
 /** Names what this node's plugins and listeners would bring back of a deleted tenant, in one sentence each. */

@@ -1,9 +1,9 @@
 import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import { type Clock, within } from '../base/time/clock.ts'
+import type { PendingDefinition, ServiceConfiguration } from '../features/descriptor.ts'
 import type { MetaAccess } from '../kv/controller/meta-settings.ts'
 import { isKeptClosed } from '../kv/meta/index.ts'
 import type { Barrier, Barriers } from '../mqtt/index.ts'
-import type { PendingDefinition, ServiceConfiguration } from '../services/descriptor.ts'
 
 /** The time that a start or a reload waits for its definitions to take effect, which needs a quorum. */
 export const CONFIGURED_MS_MAX = 5_000

@@ -2,7 +2,7 @@ import { BrokerError, errorMessage } from '../base/errors.ts'
 import { withoutStalling } from '../base/io/bounded-read.ts'
 import type { LogLevel } from '../base/logging.ts'
 import { type Config, type LoadedConfig, maskConfig, planReload, printConfig } from '../config/index.ts'
-import type { NodeConfiguration, ReloadResult, RunningConfig } from '../services/config/routes.ts'
+import type { NodeConfiguration, ReloadResult, RunningConfig } from '../features/config/routes.ts'
 import type { LeveledLogger } from '../telemetry/logging.ts'
 import type { ConfigSource } from './contract.ts'
 

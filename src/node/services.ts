@@ -10,7 +10,15 @@ import { AMPLE_PLAN, type MemoryPlan } from '../config/memory-plan.ts'
 import { METRICS_OPTIONS, USAGE_OPTIONS } from '../config/schema-metrics.ts'
 import { ConnectorReceiver } from '../connectors/queue/receiver.ts'
 import { createDist, type DistService } from '../dist/index.ts'
+import { type BroadcastSizes, currentBroadcastSizes } from '../domain/broadcast.ts'
+import { DEFAULT_TENANT, type TenantId } from '../domain/ids.ts'
+import { SpaceCeilings } from '../domain/space-ceiling.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
+import { followRestores } from '../features/backup/restore/state.ts'
+import type { FeatureContext, FeatureRanges, RunningFeature } from '../features/descriptor.ts'
+import { SERVICES, type ServiceParts } from '../features/index.ts'
+import { joinQuotas, type UsageMeter } from '../features/tenant/quota-sync.ts'
+import { followStates } from '../features/tenant/state-records.ts'
 import {
   createInbox,
   type DeadLetterClient,
@@ -31,9 +39,6 @@ import { ReadScheduler } from '../kv/flow/read-scheduler.ts'
 import type { MatchLeases } from '../kv/lease-driver/match-leases.ts'
 import type { ServiceName } from '../kv/range/coprocessor.ts'
 import type { TenantFences } from '../kv/remote/tenant-fence.ts'
-import { type BroadcastSizes, currentBroadcastSizes } from '../model/broadcast.ts'
-import { DEFAULT_TENANT, type TenantId } from '../model/ids.ts'
-import { SpaceCeilings } from '../model/space-ceiling.ts'
 import {
   Barriers,
   ClientRegistryDriver,
@@ -58,11 +63,6 @@ import {
   type RetainStats,
 } from '../retain/index.ts'
 import type { Peers } from '../rpc/index.ts'
-import { followRestores } from '../services/backup/restore/state.ts'
-import type { RunningService, ServiceContext, ServiceRanges } from '../services/descriptor.ts'
-import { SERVICES, type ServiceParts } from '../services/index.ts'
-import { joinQuotas, type UsageMeter } from '../services/tenants/quota-sync.ts'
-import { followStates } from '../services/tenants/state-records.ts'
 import type { StoredTotals } from '../telemetry/node-stats.ts'
 import { retainedPortions, storedPortions } from '../telemetry/tenant-usage.ts'
 import type { Quotas, SettingsSource, TenantStates } from '../tenant/index.ts'
@@ -119,7 +119,7 @@ export interface ServiceOptions {
   defer?: (callback: () => void) => void
   /** The scheduler's budget for live messages in one event loop turn. */
   turnMsMax?: number
-  usage?: ServiceContext['usage']
+  usage?: FeatureContext['usage']
   /** Maximum tenants with their own label in the metrics. */
   labelsMax?: number
 }
@@ -127,7 +127,7 @@ export interface ServiceOptions {
 type ScheduledOptions = ServiceOptions & { defer: (callback: () => void) => void; scheduler: Scheduler }
 
 /**
- * The stateful parts of a node: the MQTT core, and the services of `services/index.ts` that run on it. The core is
+ * The stateful parts of a node: the MQTT core, and the services of `features/index.ts` that run on it. The core is
  * `dist` (subscription routes), `inbox` (persistent sessions), `retain` (retained messages) and the router.
  */
 export interface Services extends MetricSource {
@@ -162,7 +162,7 @@ export interface Services extends MetricSource {
       retain: { readonly exporter: RetainExporter; readonly restorer: RetainRestorer; readonly tree: RetainedTree }
     }
   /** One entry for each descriptor in `SERVICES`, in the same order. */
-  running: readonly RunningService[]
+  running: readonly RunningFeature[]
   health(): Health
   /** @param msMax how long to wait for the wills of ended sessions to be published and their routes to be removed */
   stop(msMax: number): Promise<void>
@@ -194,7 +194,7 @@ export interface RemoteMqttServers {
  * The replicated key-value storage, sharded into ranges, that holds the subscription routes, persistent sessions and
  * retained messages.
  */
-export interface RangeLayer extends MetricSource, ServiceRanges {
+export interface RangeLayer extends MetricSource, FeatureRanges {
   /**
    * The leases that guarantee, for a limited time, that this node's copy of the subscriptions is current enough to
    * route publishes.
@@ -291,7 +291,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
   })
   const barriers = new Barriers(states)
   followRestores(ranges.meta, barriers, options.awaitsRestore === true, clock)
-  const context: ServiceContext = {
+  const context: FeatureContext = {
     node,
     clock,
     random,
@@ -430,7 +430,7 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
 
 /** Collects the rows that the services add to the publish stage. */
 function rowsOf(
-  running: readonly RunningService[],
+  running: readonly RunningFeature[],
   connectors: ConnectorReceiver,
 ): Pick<RouterParts, 'prefixes' | 'rules' | 'receivers'> {
   return {

@@ -19,10 +19,10 @@ import {
   steer,
   type WallReading,
 } from '../cluster/time/timeline-steering.ts'
+import type { NodeId } from '../domain/ids.ts'
 import type { MetaRanges } from '../kv/controller/bootstrap.ts'
 import { ANY_KEY, MetaSettings } from '../kv/controller/meta-settings.ts'
 import { type MetaObserver, type Setting, TIMELINE_SETTING } from '../kv/meta/index.ts'
-import type { NodeId } from '../model/ids.ts'
 
 const CHECK_MS = 1_000
 const UNSETTLED_CHECK_MS = 100

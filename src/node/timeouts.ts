@@ -9,6 +9,7 @@ import { TOLERANCE_MS } from '../cluster/time/cluster-clock.ts'
 import { LAN } from '../cluster/underlay/core/options.ts'
 import { suspicionRange } from '../cluster/underlay/core/timeouts.ts'
 import { ATTEMPT_MS, MATCH_WAIT_MS } from '../dist/index.ts'
+import { RESTORE_LEASE_MS } from '../features/backup/restore/state.ts'
 import {
   FIRING_MS,
   FREE_MS,
@@ -43,7 +44,6 @@ import { TOMBSTONE_MS } from '../retain/index.ts'
 import { LINK_OPTIONS } from '../rpc/link/core/options.ts'
 import { KNOWN_MS_MAX } from '../rpc/no-response.ts'
 import { BROADCAST_MS_MAX, ROUND_MS_MAX } from '../rpc/peers/batch-pacer.ts'
-import { RESTORE_LEASE_MS } from '../services/backup/restore/state.ts'
 import { LATE_MS } from './wills.ts'
 
 /** docs/exceptions.md: within this time, writes resume after a node's failure, and a node that is cut off refuses them. */

@@ -1,7 +1,7 @@
 import type { Logger } from '../base/logging.ts'
 import type { Clock } from '../base/time/clock.ts'
-import type { TenantId } from '../model/ids.ts'
-import type { Message, QoS } from '../model/message.ts'
+import type { TenantId } from '../domain/ids.ts'
+import type { Message, QoS } from '../domain/message.ts'
 import type { UserLimits } from '../tenant/user-limits.ts'
 
 export type { BrokerEvent, EventPlugin } from '../events/contract.ts'

@@ -1,5 +1,5 @@
 import { compareUtf16 } from '../base/collections/top-k.ts'
-import type { PresenceState } from '../model/presence.ts'
+import type { PresenceState } from '../domain/presence.ts'
 
 export const OFFLINE_ORDERS = ['longest-offline', 'recently-offline'] as const
 export type OfflineOrder = (typeof OFFLINE_ORDERS)[number]

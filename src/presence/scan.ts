@@ -1,5 +1,5 @@
-import type { TenantId } from '../model/ids.ts'
-import { PRESENCE_PREFIX, presenceStateOf } from '../model/presence.ts'
+import type { TenantId } from '../domain/ids.ts'
+import { PRESENCE_PREFIX, presenceStateOf } from '../domain/presence.ts'
 import { PAGE_MESSAGES_MAX, type Retain, type RetainStats } from '../retain/index.ts'
 import { isPresenceClient } from '../tenant/index.ts'
 import { OFFLINE_ORDERS, type OfflineOrder, OfflineWindow, type Position } from './offline-window.ts'

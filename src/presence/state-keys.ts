@@ -1,5 +1,5 @@
-import type { TenantId } from '../model/ids.ts'
-import { presenceTopic } from '../model/presence.ts'
+import type { TenantId } from '../domain/ids.ts'
+import { presenceTopic } from '../domain/presence.ts'
 import { topicKey } from '../retain/index.ts'
 
 /** Maximum size of one read of retained states. */

@@ -1,5 +1,5 @@
-import type { TenantId } from '../model/ids.ts'
-import type { Message } from '../model/message.ts'
+import type { TenantId } from '../domain/ids.ts'
+import type { Message } from '../domain/message.ts'
 import type { UsageView } from '../tenant/usage/usage-view.ts'
 
 /** The `retain` service stores the last retained message of each topic and finds messages by topic filter. */

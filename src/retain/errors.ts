@@ -1,5 +1,5 @@
-import type { TenantId } from '../model/ids.ts'
-import { RetainedOverQuota } from '../model/refusals.ts'
+import type { TenantId } from '../domain/ids.ts'
+import { RetainedOverQuota } from '../domain/refusals.ts'
 
 /** The tenant has reached its quota of retained messages. */
 export class RetainFull extends RetainedOverQuota {

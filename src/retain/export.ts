@@ -1,6 +1,6 @@
+import type { TenantId } from '../domain/ids.ts'
+import type { Message } from '../domain/message.ts'
 import { compareBytes, laterStart } from '../kv/engine/bytes.ts'
-import type { TenantId } from '../model/ids.ts'
-import type { Message } from '../model/message.ts'
 import type { RetainRanges } from './ranges.ts'
 import type { ExportResult } from './store/export.ts'
 import { afterSubtree, readSlotMessage, tenantOf, tenantStart, topicKey } from './store/schema.ts'

@@ -1,7 +1,7 @@
 import type { Clock } from '../base/time/clock.ts'
+import type { TenantId } from '../domain/ids.ts'
 import type { TenantWalk } from '../kv/client/tenant-walk.ts'
 import type { RangeObserver } from '../kv/range/coprocessor.ts'
-import type { TenantId } from '../model/ids.ts'
 import type { RangeBytes } from '../tenant/usage/range-bytes.ts'
 import type { Retain } from './contract.ts'
 import { RetainExporter } from './export.ts'

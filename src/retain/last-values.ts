@@ -1,6 +1,6 @@
 import { assert } from '../base/assert.ts'
 import { isPromise } from '../base/scheduling/is-promise.ts'
-import type { TenantId } from '../model/ids.ts'
+import type { TenantId } from '../domain/ids.ts'
 import type { RetainObserver } from './observer.ts'
 import { RetainQuota } from './quota.ts'
 import type { RetainRanges } from './ranges.ts'

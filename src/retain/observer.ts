@@ -1,6 +1,6 @@
 import { SortedMap } from '../base/collections/sorted-map.ts'
+import type { TenantId } from '../domain/ids.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
-import type { TenantId } from '../model/ids.ts'
 import type { RangeBytes } from '../tenant/usage/range-bytes.ts'
 import { UsageView } from '../tenant/usage/usage-view.ts'
 import type { RetainStats } from './contract.ts'

@@ -1,6 +1,6 @@
 import { Fifo } from '../base/collections/fifo.ts'
 import type { Clock } from '../base/time/clock.ts'
-import type { TenantId } from '../model/ids.ts'
+import type { TenantId } from '../domain/ids.ts'
 
 /**
  * One tenant's unfinished retained message writes, and the readers that wait for them. `next` is the sequence number

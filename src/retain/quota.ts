@@ -1,6 +1,6 @@
 import { setBounded } from '../base/collections/bounded-map.ts'
+import type { TenantId } from '../domain/ids.ts'
 import { compareBytes } from '../kv/engine/bytes.ts'
-import type { TenantId } from '../model/ids.ts'
 import type { RetainLimits } from './contract.ts'
 import type { RetainRanges } from './ranges.ts'
 import { afterSubtree, tenantStart } from './store/schema.ts'

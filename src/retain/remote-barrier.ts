@@ -1,6 +1,6 @@
 import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import type { Clock } from '../base/time/clock.ts'
-import type { NodeId } from '../model/ids.ts'
+import type { NodeId } from '../domain/ids.ts'
 import type { Peers, RequestChannel } from '../rpc/index.ts'
 
 const NOTHING = new Uint8Array(0)

@@ -1,5 +1,5 @@
-import type { TenantId } from '../model/ids.ts'
-import type { Message } from '../model/message.ts'
+import type { TenantId } from '../domain/ids.ts'
+import type { Message } from '../domain/message.ts'
 import type { Retain, RetainLimits, RetainReservation, RetainStats } from './contract.ts'
 import { RetainReservationRefused } from './errors.ts'
 import { retainedBytes } from './store/schema.ts'

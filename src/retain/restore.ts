@@ -1,5 +1,5 @@
-import type { TenantId } from '../model/ids.ts'
-import type { Message } from '../model/message.ts'
+import type { TenantId } from '../domain/ids.ts'
+import type { Message } from '../domain/message.ts'
 import type { RetainRanges } from './ranges.ts'
 import type { RestoreOutcome } from './store/codec.ts'
 import { messageSlot, slotDigest, topicKey } from './store/schema.ts'

@@ -1,9 +1,9 @@
 import { BrokerError } from '../base/errors.ts'
+import type { TenantId } from '../domain/ids.ts'
+import { type Message, NO_BYTES } from '../domain/message.ts'
+import { isPresenceState } from '../domain/presence.ts'
+import { isValidTopicName } from '../domain/topic.ts'
 import type { EventBus } from '../events/index.ts'
-import type { TenantId } from '../model/ids.ts'
-import { type Message, NO_BYTES } from '../model/message.ts'
-import { isPresenceState } from '../model/presence.ts'
-import { isValidTopicName } from '../model/topic.ts'
 import type { Message as ProtoMessage, StoredMessage } from '../rpc/generated/message.ts'
 import type {
   ClearRequest,

@@ -7,7 +7,7 @@
 
 import type { BrokerError } from '../base/errors.ts'
 import type { MetricSource } from '../base/metrics.ts'
-import type { NodeId } from '../model/ids.ts'
+import type { NodeId } from '../domain/ids.ts'
 import type { BatchPacer } from './peers/batch-pacer.ts'
 
 /**

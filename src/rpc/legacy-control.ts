@@ -1,5 +1,5 @@
 import { BrokerError } from '../base/errors.ts'
-import type { NodeId } from '../model/ids.ts'
+import type { NodeId } from '../domain/ids.ts'
 import { CHANNEL, type IncomingCall, jsonCodec, type Peers, type RequestChannel } from './index.ts'
 
 /** An administrative request to one node. `ask` names the operation, and the other fields are its arguments. */

@@ -1,6 +1,6 @@
 import { identityOf, liveMembers } from '../cluster/member-metadata.ts'
 import type { UnderlayPort } from '../cluster/underlay/index.ts'
-import type { NodeId } from '../model/ids.ts'
+import type { NodeId } from '../domain/ids.ts'
 import type { PeerClocks } from './index.ts'
 
 export type RoleFilter = string | ((roles: readonly string[]) => boolean)

@@ -1,7 +1,7 @@
 import { performance } from 'node:perf_hooks'
 import type { Logger } from '../base/logging.ts'
 import { sleep } from '../base/time/clock.ts'
-import type { NodeId } from '../model/ids.ts'
+import type { NodeId } from '../domain/ids.ts'
 import type { ApiToken, ProviderTokens, StoredTokens, TenantCheck } from './access/api-access.ts'
 import type { AuditSink } from './access/audit.ts'
 import { CallerMemory } from './access/caller-memory.ts'

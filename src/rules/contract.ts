@@ -2,8 +2,8 @@
 
 import { BrokerError } from '../base/errors.ts'
 import type { CivilMs } from '../base/time/civil-time.ts'
-import type { Message } from '../model/message.ts'
-import type { RuleEffect } from '../model/rule-effects.ts'
+import type { Message } from '../domain/message.ts'
+import type { RuleEffect } from '../domain/rule-effects.ts'
 
 /** The version of the rule language. It is stored with the definitions, and rises when their meaning changes. */
 export const RULE_LANGUAGE_VERSION = 1

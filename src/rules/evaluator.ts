@@ -7,8 +7,8 @@
 
 import { errorMessage } from '../base/errors.ts'
 import { shortened } from '../base/text/phrases.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../model/message.ts'
-import { topicMatches } from '../model/topic.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../domain/message.ts'
+import { topicMatches } from '../domain/topic.ts'
 import { attempt, type CompiledMemory, comparisonOf } from './changed.ts'
 import {
   type Comparison,

@@ -3,9 +3,9 @@
  * follows both branches where a condition reads more than the topic. It assumes that an action that reads the message succeeds.
  */
 import type { CivilMs } from '../base/time/civil-time.ts'
-import type { Message } from '../model/message.ts'
-import type { RuleEffect } from '../model/rule-effects.ts'
-import { topicMatches } from '../model/topic.ts'
+import type { Message } from '../domain/message.ts'
+import type { RuleEffect } from '../domain/rule-effects.ts'
+import { topicMatches } from '../domain/topic.ts'
 import type { Forecast, RuleHost } from './contract.ts'
 import type { Expression } from './expression.ts'
 import { type CompiledFields, topicOf } from './rewrite.ts'

@@ -4,7 +4,7 @@
  */
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../base/bytes/binary.ts'
-import { isLongInteger } from '../model/payload/numbers.ts'
+import { isLongInteger } from '../domain/payload/numbers.ts'
 import { calculate, isLong, type Operator, ROUNDED, unwrapped } from './arithmetic.ts'
 import { Fault } from './errors.ts'
 import { mergeDigits, toJson } from './json.ts'

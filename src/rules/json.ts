@@ -1,8 +1,8 @@
 /** Reads and writes JSON within the limits of rules. Integers above 2^53 keep all their digits in both directions. */
 import { asBuffer } from '../base/bytes/binary.ts'
 import { errorMessage } from '../base/errors.ts'
-import { type Json, readJson } from '../model/payload/json.ts'
-import { isExact, isLongInteger } from '../model/payload/numbers.ts'
+import { type Json, readJson } from '../domain/payload/json.ts'
+import { isExact, isLongInteger } from '../domain/payload/numbers.ts'
 import { RULE_LIMITS } from './contract.ts'
 import { Fault } from './errors.ts'
 import { finite, keysOf, type Value, type ValueMap } from './values.ts'

@@ -1,6 +1,6 @@
 /** Builds the message of `set`, `otherwise` or `publish`. A field that the action does not give is shared, not copied. */
 import { isUtf8 } from 'node:buffer'
-import { type Message, setWithdrawal } from '../model/message.ts'
+import { type Message, setWithdrawal } from '../domain/message.ts'
 import { decodeForwarded, encodeForwarded } from '../mqtt/codec/index.ts'
 import { NO_PAYLOAD } from './errors.ts'
 import type { Expression } from './expression.ts'

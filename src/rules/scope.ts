@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../base/bytes/binary.ts'
 import { formatCivil } from '../base/time/civil-time.ts'
-import type { Message } from '../model/message.ts'
+import type { Message } from '../domain/message.ts'
 import { decodeForwarded } from '../mqtt/codec/index.ts'
 import { RULE_LIMITS, type RuleContext, type RuleHost } from './contract.ts'
 import { Fault, NO_PAYLOAD } from './errors.ts'

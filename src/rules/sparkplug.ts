@@ -1,5 +1,5 @@
 /** The built-in rules of a tenant with `sparkplugAware`. They run after the tenant's own rules. */
-import { CERTIFICATES_PREFIX, NAMESPACE } from '../model/sparkplug.ts'
+import { CERTIFICATES_PREFIX, NAMESPACE } from '../domain/sparkplug.ts'
 import type { RuleDefinition } from './contract.ts'
 
 const publish = { topic: `${CERTIFICATES_PREFIX}{topic}`, retain: true }

@@ -1,6 +1,6 @@
 /** The templates of topics and user properties. The syntax is the connectors', and a placeholder may be any expression. */
 
-import { encodeDisallowed, isValidTopicName, TOPIC_BYTES_MAX } from '../model/topic.ts'
+import { encodeDisallowed, isValidTopicName, TOPIC_BYTES_MAX } from '../domain/topic.ts'
 import { hasControlCharacters } from '../mqtt/codec/index.ts'
 import type { RuleHost } from './contract.ts'
 import { Fault, Mistake } from './errors.ts'

@@ -3,7 +3,7 @@
  * because the configuration file expands `${NAME}` to an environment variable. `{{` and `}}` are literal braces.
  */
 import { BrokerError, invalidArgument } from '../base/errors.ts'
-import type { Message } from '../model/message.ts'
+import type { Message } from '../domain/message.ts'
 
 /** Renders a compiled template. Rendering runs once per message, so all parsing is done at compile time. */
 export type Template<Input> = (input: Input) => string

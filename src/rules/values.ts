@@ -1,5 +1,5 @@
 /** The values of expressions. As in CEL, a `bigint` is an int and a `number` is a double. */
-import { DECIMAL, stateOf } from '../model/payload/numbers.ts'
+import { DECIMAL, stateOf } from '../domain/payload/numbers.ts'
 import { Fault } from './errors.ts'
 import { COST, type Work } from './work.ts'
 

@@ -1,6 +1,6 @@
+import type { NodeId, TenantId } from '../domain/ids.ts'
+import type { Message } from '../domain/message.ts'
 import type { Dedup, StreamPosition } from '../inbox/index.ts'
-import type { NodeId, TenantId } from '../model/ids.ts'
-import type { Message } from '../model/message.ts'
 
 export type { StreamPosition }
 

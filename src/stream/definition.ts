@@ -3,9 +3,9 @@
 import { BrokerError } from '../base/errors.ts'
 import type { MapOption, OptionTable, OptionValues } from '../base/options/option.ts'
 import { invalidOptions, type OptionProblem, quoted, readOptions } from '../base/options/option-mapping.ts'
-import { isTenantName, type TenantId } from '../model/ids.ts'
-import { NO_SIZE_LIMIT } from '../model/stream-size-limit.ts'
-import { filterProblem } from '../model/topic.ts'
+import { isTenantName, type TenantId } from '../domain/ids.ts'
+import { NO_SIZE_LIMIT } from '../domain/stream-size-limit.ts'
+import { filterProblem } from '../domain/topic.ts'
 import type { StreamDefinition } from './contract.ts'
 
 /** The limits on the streams of one configuration file. */

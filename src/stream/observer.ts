@@ -1,7 +1,7 @@
 import { DueHeap } from '../base/collections/due-heap.ts'
+import type { TenantId } from '../domain/ids.ts'
 import { within } from '../kv/engine/bytes.ts'
 import type { Applied, RangeDescriptor, RangeObserver, Reader } from '../kv/range/coprocessor.ts'
-import type { TenantId } from '../model/ids.ts'
 import type { RangeBytes } from '../tenant/usage/range-bytes.ts'
 import type { StoredBytes, StreamRef } from './contract.ts'
 import type { HeadUpdate } from './store/partition.ts'

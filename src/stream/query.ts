@@ -1,6 +1,6 @@
 import { hashText } from '../base/bytes/hash.ts'
 import { BrokerError } from '../base/errors.ts'
-import { isShared, isValidTopicFilter } from '../model/topic.ts'
+import { isShared, isValidTopicFilter } from '../domain/topic.ts'
 import type { StreamRecord, StreamRef, StreamStore } from './contract.ts'
 import { BOUNDS_ONLY, nextSpan, partitionsFor, recordBytes, Span } from './span.ts'
 

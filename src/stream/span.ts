@@ -1,5 +1,5 @@
-import { partitionOf } from '../model/connector-inbox.ts'
-import { hasWildcard } from '../model/topic.ts'
+import { partitionOf } from '../domain/connector-inbox.ts'
+import { hasWildcard } from '../domain/topic.ts'
 import type { Jump, PartitionPage, PartitionRead, StreamRecord } from './contract.ts'
 import { stampOf } from './stamp.ts'
 

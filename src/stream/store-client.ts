@@ -1,6 +1,6 @@
 import { BrokerError, invalidArgument } from '../base/errors.ts'
+import { isShared, isValidTopicFilter, isValidTopicName } from '../domain/topic.ts'
 import type { Done, KeySpace } from '../kv/client/client.ts'
-import { isShared, isValidTopicFilter, isValidTopicName } from '../model/topic.ts'
 import type {
   PartitionPage,
   PartitionRead,

@@ -1,5 +1,5 @@
 import type { Logger } from '../base/logging.ts'
-import { replaceNodeIds } from '../model/ids.ts'
+import { replaceNodeIds } from '../domain/ids.ts'
 
 type Write = (fields: object, message: string) => void
 

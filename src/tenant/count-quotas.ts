@@ -1,4 +1,4 @@
-import type { TenantId } from '../model/ids.ts'
+import type { TenantId } from '../domain/ids.ts'
 
 /** The quotas on what a tenant defines through the API. Lowering one deletes nothing, and a restore ignores them. */
 export const COUNT_QUOTA_SETTINGS = {

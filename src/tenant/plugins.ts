@@ -1,5 +1,5 @@
 /** The plugins that this folder calls. Their types are part of the public API, `flockmq/plugin`. */
-import type { TenantId } from '../model/ids.ts'
+import type { TenantId } from '../domain/ids.ts'
 import type { TenantSettings } from './settings.ts'
 
 /** A plugin that overrides tenant settings. The broker polls the plugin for the settings of every tenant in use. */

@@ -1,6 +1,6 @@
 import { globMatches } from '../base/text/glob.ts'
 import type { Clock } from '../base/time/clock.ts'
-import type { TenantId } from '../model/ids.ts'
+import type { TenantId } from '../domain/ids.ts'
 import { sameSetting, type TenantSettings } from './settings.ts'
 
 /** A change of `presenceClientIds` that is corrected within this time loses nothing. */

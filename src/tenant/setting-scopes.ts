@@ -2,7 +2,7 @@
  * Classifies every tenant setting. One that decides about stored data has one value in the whole cluster, which the
  * configuration files change. One that affects only a node's own connections follows that node's file.
  */
-import { type DropPolicy, toDropPolicy, toQueueLimit } from '../model/queue-limits.ts'
+import { type DropPolicy, toDropPolicy, toQueueLimit } from '../domain/queue-limits.ts'
 import { sameSetting, type TenantSettings } from './settings.ts'
 
 /** Whether changing a setting can delete stored data, or stop storing data that is acknowledged. */

@@ -1,5 +1,5 @@
+import { ORDER_KEY_PATTERN } from '../domain/group-order.ts'
 import { KEY_SPACES } from '../kv/key-spaces.ts'
-import { ORDER_KEY_PATTERN } from '../model/group-order.ts'
 import { CLIENT_SETTINGS } from './settings-client.ts'
 import type { SettingTable } from './settings-table.ts'
 

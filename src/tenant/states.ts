@@ -1,6 +1,6 @@
 import { SortedMap } from '../base/collections/sorted-map.ts'
-import type { TenantId } from '../model/ids.ts'
-import { TenantInactive } from '../model/refusals.ts'
+import type { TenantId } from '../domain/ids.ts'
+import { TenantInactive } from '../domain/refusals.ts'
 import type { ApiCaller, TenantCheck } from '../rpc/access/api-access.ts'
 
 export const TENANT_STATES = ['active', 'suspended', 'deleting'] as const

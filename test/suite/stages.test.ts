@@ -22,7 +22,7 @@ test('every listed file exists, and has one stage', () => {
 })
 
 test.each([
-  ['modules/model/topic', 'quick'],
+  ['modules/domain/topic', 'quick'],
   ['simulation/world/delivery', 'simulations'],
   ['faults/cluster/leases', 'processes'],
   ['modules/cluster/underlay/shell/forming', 'processes'],

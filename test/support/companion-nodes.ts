@@ -1,4 +1,4 @@
-import type { RangeInfo, RangeList } from '../../src/services/ranges/views.ts'
+import type { RangeInfo, RangeList } from '../../src/features/ranges/views.ts'
 import { Fleet } from './fleet.ts'
 import { until } from './wait.ts'
 

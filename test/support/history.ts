@@ -6,12 +6,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { lastTimestamp } from '../../src/base/time/hlc.ts'
-import { partitionOf } from '../../src/model/connector-inbox.ts'
-import type { TenantId } from '../../src/model/ids.ts'
-import { NO_BYTES, NO_EXPIRY } from '../../src/model/message.ts'
-import { NO_SIZE_LIMIT } from '../../src/model/stream-size-limit.ts'
-import { backupFormat } from '../../src/services/backup/all-stages.ts'
-import { type BackupRecord, writeBackup, writeBackupFile } from '../../src/services/backup/format/index.ts'
+import { partitionOf } from '../../src/domain/connector-inbox.ts'
+import type { TenantId } from '../../src/domain/ids.ts'
+import { NO_BYTES, NO_EXPIRY } from '../../src/domain/message.ts'
+import { NO_SIZE_LIMIT } from '../../src/domain/stream-size-limit.ts'
+import { backupFormat } from '../../src/features/backup/all-stages.ts'
+import { type BackupRecord, writeBackup, writeBackupFile } from '../../src/features/backup/format/index.ts'
 
 export const MINUTE_MS = 60_000
 export const DAY_MS = 86_400_000

@@ -3,7 +3,7 @@ import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 
 /** The folders that worker threads import from. */
-const SOURCES = ['src/base', 'src/model', 'src/kv', 'src/auth/hash-threads']
+const SOURCES = ['src/base', 'src/domain', 'src/kv', 'src/auth/hash-threads']
 
 /** Returns a hash that changes whenever a source of a worker thread does. */
 export function hashWorkerSources() {

@@ -1,6 +1,6 @@
 /** The brokers against which the consumer cases run. */
 import { randomUUID } from 'node:crypto'
-import { parseSharedFilter } from '../../../src/model/topic.ts'
+import { parseSharedFilter } from '../../../src/domain/topic.ts'
 import { Network } from '../../../test/support/network.ts'
 import { SlowDisk } from '../../../test/support/slow-disk.ts'
 import { request } from '../../harness/api.ts'

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import { Argument, type Command, Option } from 'commander'
-import type { NodeStatus } from '../../../src/services/cluster/node-service/status.ts'
+import type { NodeStatus } from '../../../src/features/cluster/node-service/status.ts'
 import { Network } from '../../../test/support/network.ts'
 import { SlowDisk } from '../../../test/support/slow-disk.ts'
 import { LocalCluster, type LocalClusterNode } from '../../harness/brokers/local-cluster.ts'

@@ -1,7 +1,7 @@
 /** `scale-model`: whether more machines carry more. Each process gets an equal CPU quota, and stands for one machine. */
 import { writeFileSync } from 'node:fs'
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { log } from '../../features/streams/load.ts'
+import { log } from '../../features/stream/load.ts'
 import { flockmqProgram } from '../../harness/brokers/flockmq.ts'
 import { formatNumber, medianOf, table } from '../../harness/report.ts'
 import { type Measurement, type MeasureOptions, measureShape, type Shape } from './measure.ts'

@@ -1,13 +1,13 @@
 /** Multiplies the tenant in a backup. Restoring the copies is much faster than signing them up. */
 import { createReadStream } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
-import { backupFormat } from '../../../src/services/backup/all-stages.ts'
+import { backupFormat } from '../../../src/features/backup/all-stages.ts'
 import {
   type BackupHeader,
   type BackupRecord,
   readBackup,
   writeBackup,
-} from '../../../src/services/backup/format/index.ts'
+} from '../../../src/features/backup/format/index.ts'
 
 /** The copied types of records, in the order of a backup. A session's subscriptions must follow it. */
 const STAGES = [['setting'], ['row'], ['session', 'subscription'], ['retained']]

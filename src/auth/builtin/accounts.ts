@@ -1,5 +1,5 @@
+import { DEFAULT_TENANT } from '../../domain/ids.ts'
 import type { RecordKey, RecordPosition, RecordReader } from '../../kv/records/index.ts'
-import { DEFAULT_TENANT } from '../../model/ids.ts'
 import type { ClientLimits } from '../../tenant/user-limits.ts'
 import type { ClientAcl } from '../acl.ts'
 import type { FileRules, FileSubject } from '../file-permissions.ts'

@@ -1,6 +1,6 @@
 /** The text form of a role's rules, as in `allow publish sensors/%u/#`. */
 
-import { quoteVisibly } from '../../model/stray-characters.ts'
+import { quoteVisibly } from '../../domain/stray-characters.ts'
 import { isEmqxAcl } from '../emqx-acl.ts'
 import type { RoleRule } from './records.ts'
 

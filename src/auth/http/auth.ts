@@ -6,8 +6,8 @@ import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { isPromise } from '../../base/scheduling/is-promise.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import { DEFAULT_TENANT } from '../../model/ids.ts'
-import type { QoS } from '../../model/message.ts'
+import { DEFAULT_TENANT } from '../../domain/ids.ts'
+import type { QoS } from '../../domain/message.ts'
 import type {
   AuthPlugin,
   AuthRequest,

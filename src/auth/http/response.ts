@@ -1,6 +1,6 @@
 import { describeStatus, type HttpClientResponse, isRedirect } from '../../base/net/http-client.ts'
 import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
-import { DEFAULT_TENANT, isTenantName, type TenantId } from '../../model/ids.ts'
+import { DEFAULT_TENANT, isTenantName, type TenantId } from '../../domain/ids.ts'
 import type { AuthRequest, AuthResult, Identity, Permissions } from '../../plugin/contract.ts'
 import { RequestDeclined } from '../../plugin/guard.ts'
 import { parseUserLimits } from '../../tenant/user-limits.ts'

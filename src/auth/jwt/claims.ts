@@ -1,6 +1,6 @@
 import type { JWTPayload } from 'jose'
 import { errorMessage } from '../../base/errors.ts'
-import { DEFAULT_TENANT, isTenantName, type TenantId } from '../../model/ids.ts'
+import { DEFAULT_TENANT, isTenantName, type TenantId } from '../../domain/ids.ts'
 import type { AuthResult, Permissions } from '../../plugin/contract.ts'
 import { parseUserLimits, type UserLimits } from '../../tenant/user-limits.ts'
 import { DEFAULT_ROLE, isRecordName } from '../builtin/records.ts'

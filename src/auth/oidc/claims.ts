@@ -1,6 +1,6 @@
 /** Decides from the provider's claims who a caller is, and what they may do. */
 import { BrokerError } from '../../base/errors.ts'
-import { isTenantName, type TenantId } from '../../model/ids.ts'
+import { isTenantName, type TenantId } from '../../domain/ids.ts'
 import { API_ROLES, type ApiCaller } from '../../rpc/access/api-access.ts'
 import { claimAt, namesAt, textAt } from '../jwt/claim-path.ts'
 import type { OidcOptions } from './options.ts'

@@ -1,5 +1,5 @@
 import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
-import { findStrayInPattern, strayWarnings } from '../../model/stray-characters.ts'
+import { findStrayInPattern, strayWarnings } from '../../domain/stray-characters.ts'
 import { type AclSubject, meantDenial, TopicTemplate } from '../acl-template.ts'
 import type { Row } from './database.ts'
 import { ACCESS, type Rule } from './permissions.ts'

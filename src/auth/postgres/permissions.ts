@@ -1,5 +1,5 @@
-import type { QoS } from '../../model/message.ts'
-import { hasWildcard, isShared, parseSharedFilter, topicMatches } from '../../model/topic.ts'
+import type { QoS } from '../../domain/message.ts'
+import { hasWildcard, isShared, parseSharedFilter, topicMatches } from '../../domain/topic.ts'
 import type { Permissions } from '../../plugin/contract.ts'
 import { filterCovers, filtersOverlap } from '../filter-subset.ts'
 import { deniesDelay, deniesStream, isDelayRule, isStreamRule, overlapsInGroup } from '../prefix-rules.ts'

@@ -1,5 +1,5 @@
 import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
-import { isTenantName, type TenantId } from '../../model/ids.ts'
+import { isTenantName, type TenantId } from '../../domain/ids.ts'
 import { parseUserLimits, type UserLimits } from '../../tenant/user-limits.ts'
 import {
   hexPbkdf2Hash,

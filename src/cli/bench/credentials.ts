@@ -2,11 +2,11 @@
 import { createReadStream } from 'node:fs'
 import { BrokerError } from '../../base/errors.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
+import { DEFAULT_TENANT } from '../../domain/ids.ts'
+import { quoteVisibly } from '../../domain/stray-characters.ts'
+import { refuse } from '../../features/users/files/fields.ts'
+import { readUsers, type UserRow } from '../../features/users/files/read.ts'
 import type { DeviceLogin } from '../../loadgen/fleet/spec.ts'
-import { DEFAULT_TENANT } from '../../model/ids.ts'
-import { quoteVisibly } from '../../model/stray-characters.ts'
-import { refuse } from '../../services/users/files/fields.ts'
-import { readUsers, type UserRow } from '../../services/users/files/read.ts'
 import { usageError } from '../exit.ts'
 
 /**

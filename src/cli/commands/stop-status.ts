@@ -2,16 +2,16 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { Result } from '../../api-client/client.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { Health } from '../../cluster/health.ts'
-import { type LargeBacklog, largestBacklogs } from '../../model/largest-backlogs.ts'
-import { isAlive } from '../../node/data-dir/lock.ts'
+import { type LargeBacklog, largestBacklogs } from '../../domain/largest-backlogs.ts'
 import {
   type ConnectorProblem,
   connectorProblems,
   formatConnectorProblems,
-} from '../../services/connectors/cli/problems.ts'
-import { formatLargest, formatProblems, type Problems } from '../../services/queues/cli/problems.ts'
-import { formatSpace, type Space } from '../../services/space/cli/format.ts'
-import { formatQuotaProblems, type QuotaProblems } from '../../services/tenants/cli/quotas.ts'
+} from '../../features/connectors/cli/problems.ts'
+import { formatLargest, formatProblems, type Problems } from '../../features/queues/cli/problems.ts'
+import { formatSpace, type Space } from '../../features/space/cli/format.ts'
+import { formatQuotaProblems, type QuotaProblems } from '../../features/tenant/cli/quotas.ts'
+import { isAlive } from '../../node/data-dir/lock.ts'
 import { apiRequestTo, getReadiness, HTTP_MS_MAX } from '../api-client.ts'
 import type { Command, Finish, FlagsOf } from '../commander.ts'
 import { examples, integerFrom, withConfig, withNode } from '../common-options.ts'

@@ -1,6 +1,6 @@
 import { resolve } from 'node:path'
 import { Document, isMap, isScalar } from 'yaml'
-import { CERTIFICATE_FILES, keyFileOf } from '../../services/certificates/cli/file-names.ts'
+import { CERTIFICATE_FILES, keyFileOf } from '../../features/certificates/cli/file-names.ts'
 import { type ConfigPlan, DEFAULT_PORTS, type Ports } from './plan.ts'
 
 export const FILE_NAMES = {

@@ -9,7 +9,7 @@ import { systemClock, within } from '../../base/time/clock.ts'
 import { addressOf, parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
 import { resolveName } from '../../cluster/underlay/shell/dns.ts'
 import { CLUSTER_OPTIONS } from '../../config/schema-cluster.ts'
-import { canonicalHost } from '../../services/certificates/pki/hosts.ts'
+import { canonicalHost } from '../../features/certificates/pki/hosts.ts'
 import type { FlagsOf } from '../commander.ts'
 import { usageError } from '../exit.ts'
 import { expandedHome } from '../load-config.ts'
@@ -126,7 +126,7 @@ function resolveHosts(nodes: readonly Endpoint[]): Promise<{ host: string; ips: 
 }
 
 async function certificateFiles(hosts: readonly string[], rsa: boolean): Promise<NewFile[]> {
-  const { createAuthority, issueServer } = await import('../../services/certificates/pki/issue.ts')
+  const { createAuthority, issueServer } = await import('../../features/certificates/pki/issue.ts')
   const authority = await createAuthority('servers', { rsa })
   const server = await issueServer(authority, hosts)
   return [

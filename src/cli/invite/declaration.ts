@@ -1,4 +1,4 @@
-import { CERTIFICATE_FILES } from '../../services/certificates/cli/file-names.ts'
+import { CERTIFICATE_FILES } from '../../features/certificates/cli/file-names.ts'
 import type { Command } from '../commander.ts'
 import { collect, examples, integerBetween, withConfig } from '../common-options.ts'
 import { topCommand } from '../top-commands.ts'

@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto'
 import { isMapping } from '../../base/options/mapping.ts'
 import { jsonFields } from '../../base/text/json.ts'
-import { canonicalHost } from '../../services/certificates/pki/hosts.ts'
+import { canonicalHost } from '../../features/certificates/pki/hosts.ts'
 import type { SeedName } from './seed-names.ts'
 
 export interface Invitation {

@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { Metadata } from '../underlay/index.ts'
 import type { Agent, AgentEvent, AgentMember } from './contract.ts'
 import type { EntryEvent, MemberView, Write } from './core/index.ts'

@@ -3,7 +3,7 @@
  * synchronous, and all data is only eventually consistent. Callers must not modify the byte arrays.
  */
 
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { Metadata } from '../underlay/index.ts'
 import type { KeyView } from './core/overlay.ts'
 

@@ -2,7 +2,7 @@
 
 import type { Logger } from '../../base/logging.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type {
   ClusterFacts,
   ClusterIdentity,

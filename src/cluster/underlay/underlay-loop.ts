@@ -1,7 +1,7 @@
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { UnderlayDriverOptions, UnderlayNotice, UnderlayPort } from './contract.ts'
 import {
   type Address,

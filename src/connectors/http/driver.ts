@@ -3,7 +3,7 @@ import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { loadTls } from '../../base/net/client-tls.ts'
 import { describeStatus, HttpClient, isRedirect } from '../../base/net/http-client.ts'
 import { wallClock } from '../../base/time/clock.ts'
-import type { Message } from '../../model/message.ts'
+import type { Message } from '../../domain/message.ts'
 import { hasPlaceholders } from '../../rules/text-template.ts'
 import {
   type ConnectorDriver,

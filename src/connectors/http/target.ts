@@ -4,7 +4,7 @@
  */
 import { unescape as percentDecode } from 'node:querystring'
 import { BrokerError } from '../../base/errors.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../model/message.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../domain/message.ts'
 import { compileTemplate, messagePlaceholders, type Template, templateProblem } from '../../rules/text-template.ts'
 import type { DefinitionProblem } from '../options.ts'
 

@@ -1,5 +1,5 @@
 import type { OptionTable, OptionValues } from '../../base/options/option.ts'
-import { isValidTopicName } from '../../model/topic.ts'
+import { isValidTopicName } from '../../domain/topic.ts'
 import { hasPlaceholders, messagePlaceholders, type Placeholders, templateProblem } from '../../rules/text-template.ts'
 import { type CommonOptions, type DefinitionProblem, OUT_RULE_OPTIONS, RULES_MAX, TLS_OPTIONS } from '../options.ts'
 import { eventPlaceholders, recordPlaceholders } from './placeholders.ts'

@@ -1,5 +1,5 @@
 import { hashText, murmurFinish, pickByRendezvous } from '../../base/bytes/hash.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 
 /**
  * A connector's topics are divided into partitions. Returns the node that runs each partition (null if `nodes` is

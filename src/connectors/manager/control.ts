@@ -2,8 +2,8 @@ import { isDeepStrictEqual } from 'node:util'
 import { validateTenant } from '../../auth/identity.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { isMapping } from '../../base/options/mapping.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type { DeadLetter } from '../../inbox/index.ts'
-import type { TenantId } from '../../model/ids.ts'
 import type {
   Backlog,
   Connector,

@@ -1,7 +1,7 @@
+import type { TenantId } from '../../domain/ids.ts'
 import type { FileRules } from '../../kv/catalog/configured.ts'
 import type { Fields } from '../../kv/files/decide.ts'
 import { digestField } from '../../kv/files/records.ts'
-import type { TenantId } from '../../model/ids.ts'
 import type { ConnectorDefinition } from '../contract.ts'
 import { localFilter } from '../options.ts'
 import type { ConnectorCatalog } from './catalog.ts'

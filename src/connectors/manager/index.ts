@@ -1,4 +1,4 @@
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { ConnectorControl, ConnectorDefinition, ConnectorQueues } from '../contract.ts'
 import { type CatalogOptions, ConnectorCatalog } from './catalog.ts'
 import { ConnectorOperations, type ControlOptions } from './control.ts'

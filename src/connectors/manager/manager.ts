@@ -1,10 +1,10 @@
 import type { Logger } from '../../base/logging.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { type Clock, within } from '../../base/time/clock.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import { ConfiguredDefinitions, type PeerConfigurations } from '../../kv/catalog/configured.ts'
 import { ChangeFinisher } from '../../kv/catalog/finisher.ts'
 import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
-import type { NodeId } from '../../model/ids.ts'
 import type { TenantStates } from '../../tenant/index.ts'
 import type {
   ConnectorDefinition,

@@ -1,8 +1,8 @@
 import { deleteRoute, storedRoutes } from '../../dist/index.ts'
+import { isConnectorInbox, parseConnectorInbox } from '../../domain/connector-inbox.ts'
 import { deleteSubscription } from '../../inbox/index.ts'
 import type { Mend } from '../../kv/mend/mend.ts'
 import { settingBounds, settingKey } from '../../kv/meta/schema.ts'
-import { isConnectorInbox, parseConnectorInbox } from '../../model/connector-inbox.ts'
 import { CONNECTORS_SECTION, recordKey } from './records.ts'
 
 /** Unsubscribes the queues of a connector whose definition is lost, because they would fill up and refuse publishes. */

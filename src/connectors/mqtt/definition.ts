@@ -1,6 +1,6 @@
 import { filtersOverlap } from '../../auth/filter-subset.ts'
 import type { OptionTable, OptionValues } from '../../base/options/option.ts'
-import { isShared, isValidTopicFilter } from '../../model/topic.ts'
+import { isShared, isValidTopicFilter } from '../../domain/topic.ts'
 import { type CommonOptions, type DefinitionProblem, OUT_RULE_OPTIONS, RULES_MAX, TLS_OPTIONS } from '../options.ts'
 
 /** The Session Expiry Interval of a session that never expires (MQTT 5.0 3.1.2.11.2). */

@@ -8,8 +8,8 @@
 
 import { randomBytes } from 'node:crypto'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import { NO_BYTES, NO_EXPIRY } from '../../model/message.ts'
-import { encodeDisallowed } from '../../model/topic.ts'
+import { NO_BYTES, NO_EXPIRY } from '../../domain/message.ts'
+import { encodeDisallowed } from '../../domain/topic.ts'
 import type { Connack } from '../../mqtt/codec/packet.ts'
 import { REASON } from '../../mqtt/codec/reason.ts'
 import { describeReasonCode, type MqttClient, PACKET_BYTES_MAX } from '../../mqtt-client/client.ts'

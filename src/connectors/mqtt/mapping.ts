@@ -1,4 +1,4 @@
-import { encodeDisallowed, isValidTopicName, topicMatches } from '../../model/topic.ts'
+import { encodeDisallowed, isValidTopicName, topicMatches } from '../../domain/topic.ts'
 import type { MqttRule } from './definition.ts'
 
 /**

@@ -1,6 +1,6 @@
 import { unpooled } from '../../base/bytes/unpooled.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import { remainingExpirySeconds } from '../../model/message.ts'
+import { remainingExpirySeconds } from '../../domain/message.ts'
 import { PublishOut, publishSize } from '../../mqtt/codec/encode-publish.ts'
 import { decodeForwarded, encodeForwarded, type ForwardedProperties } from '../../mqtt/codec/message-properties.ts'
 import { hasControlCharacters } from '../../mqtt/codec/utf8.ts'

@@ -1,5 +1,5 @@
-import { NO_BYTES, NO_EXPIRY, type QoS } from '../../model/message.ts'
-import { encodeDisallowed, topicMatches } from '../../model/topic.ts'
+import { NO_BYTES, NO_EXPIRY, type QoS } from '../../domain/message.ts'
+import { encodeDisallowed, topicMatches } from '../../domain/topic.ts'
 import { encodeForwarded } from '../../mqtt/codec/message-properties.ts'
 import type { Publish } from '../../mqtt/codec/packet.ts'
 import type { MqttClient, OnPublish, OnUnreadable } from '../../mqtt-client/client.ts'

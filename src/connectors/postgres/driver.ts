@@ -1,5 +1,5 @@
 import { BrokerError, errorMessage } from '../../base/errors.ts'
-import { topicMatches } from '../../model/topic.ts'
+import { topicMatches } from '../../domain/topic.ts'
 import {
   type ConnectorDriver,
   type OpenContext,

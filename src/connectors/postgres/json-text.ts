@@ -1,7 +1,7 @@
 /** JSON that stays text. Its parsed form is not used, because that rounds numbers to 53 bits. */
 import { isUtf8 } from 'node:buffer'
-import { tryReadJson } from '../../model/payload/json.ts'
-import { depthChange, tokenEnd } from '../../model/payload/tokens.ts'
+import { tryReadJson } from '../../domain/payload/json.ts'
+import { depthChange, tokenEnd } from '../../domain/payload/tokens.ts'
 
 /** PostgreSQL parses JSON recursively. Its default stack holds about ten times this depth. */
 const DEPTH_MAX = 1_000

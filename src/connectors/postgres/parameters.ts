@@ -1,8 +1,8 @@
 /** Converts values to the input that a column's type accepts, and a column's values to one bound array. */
 import { isUtf8 } from 'node:buffer'
 import { utf8Length, writeUtf8 } from '../../base/bytes/utf8.ts'
-import { tryReadJson, unframed, withoutTerminator } from '../../model/payload/json.ts'
-import { HEX_ID, isExact } from '../../model/payload/numbers.ts'
+import { tryReadJson, unframed, withoutTerminator } from '../../domain/payload/json.ts'
+import { HEX_ID, isExact } from '../../domain/payload/numbers.ts'
 import { type TimeType, timeOfIso, timeOfNumber, timeOfText } from './device-time.ts'
 import { JsonText } from './json-text.ts'
 import type { Value } from './sources.ts'

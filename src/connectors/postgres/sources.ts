@@ -3,7 +3,7 @@
  * never a clock or the node's state, so that a resent message gives the same row on any node.
  */
 import { asBuffer } from '../../base/bytes/binary.ts'
-import { parseFieldPath, parseTopicLevel, parseUserProperty } from '../../model/field-path.ts'
+import { parseFieldPath, parseTopicLevel, parseUserProperty } from '../../domain/field-path.ts'
 import { decodeForwarded } from '../../mqtt/codec/index.ts'
 import type { OutboundMessage } from '../contract.ts'
 import { type EventEnvelope, eventEnvelope } from '../envelope.ts'

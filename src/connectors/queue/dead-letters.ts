@@ -1,9 +1,9 @@
 /** Stores a connector's dead letters in its dead-letter queue, and returns the outbound ones to its backlog. */
 import { BrokerError } from '../../base/errors.ts'
+import { partitionOf } from '../../domain/connector-inbox.ts'
+import { deadLetterInbox } from '../../domain/dead-letter-inbox.ts'
+import type { Message } from '../../domain/message.ts'
 import { type InboxKey, type InsertTarget, queueFull } from '../../inbox/index.ts'
-import { partitionOf } from '../../model/connector-inbox.ts'
-import { deadLetterInbox } from '../../model/dead-letter-inbox.ts'
-import type { Message } from '../../model/message.ts'
 import type { Connector, ConnectorDeadLetter } from '../contract.ts'
 import { partitionKey, type QueueParts } from './parts.ts'
 

@@ -1,8 +1,8 @@
 import { Fifo } from '../../base/collections/fifo.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { connectorClientId, connectorInboxPrefix } from '../../model/connector-inbox.ts'
-import type { Message } from '../../model/message.ts'
-import { MessageOverQuota } from '../../model/refusals.ts'
+import { connectorClientId, connectorInboxPrefix } from '../../domain/connector-inbox.ts'
+import type { Message } from '../../domain/message.ts'
+import { MessageOverQuota } from '../../domain/refusals.ts'
 import { type Connector, type InboundMessage, InboundRefusal } from '../contract.ts'
 import type { QueueParts } from './parts.ts'
 

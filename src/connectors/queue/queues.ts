@@ -1,8 +1,8 @@
 import { BrokerError } from '../../base/errors.ts'
 import { within } from '../../base/time/clock.ts'
 import { hlcToMs } from '../../base/time/hlc.ts'
+import { type Message, remainingExpirySeconds } from '../../domain/message.ts'
 import type { DeadLetter } from '../../inbox/index.ts'
-import { type Message, remainingExpirySeconds } from '../../model/message.ts'
 import type {
   Backlog,
   Connector,

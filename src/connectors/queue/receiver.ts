@@ -5,10 +5,10 @@
 import type { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Dist, MatchedInbox, TopicEntry } from '../../dist/index.ts'
+import type { InboxId, TenantId } from '../../domain/ids.ts'
+import { type Message, messageBytes } from '../../domain/message.ts'
 import type { EventBus } from '../../events/index.ts'
 import { type Inbox, type InsertTarget, ownerNameOf, queueFull } from '../../inbox/index.ts'
-import type { InboxId, TenantId } from '../../model/ids.ts'
-import { type Message, messageBytes } from '../../model/message.ts'
 import {
   type Publication,
   type PublishCompletion,

@@ -1,6 +1,6 @@
 import { backoffMs } from '../../base/scheduling/backoff.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
-import { nextPauseMs } from '../../model/dead-letter-pause.ts'
+import { nextPauseMs } from '../../domain/dead-letter-pause.ts'
 import type { ConnectorDefinition, Rejection } from '../contract.ts'
 
 /** The longest time for which a new message waits for the next round. */

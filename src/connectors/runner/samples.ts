@@ -1,4 +1,4 @@
-import { remainingExpirySeconds } from '../../model/message.ts'
+import { remainingExpirySeconds } from '../../domain/message.ts'
 import type { OutboundMessage, PartitionQueue } from '../contract.ts'
 
 /** Hands out each message beyond a paused sender's look-ahead once, in order. Only one page of them is in memory. */

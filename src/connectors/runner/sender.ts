@@ -6,7 +6,7 @@
 import { Fifo } from '../../base/collections/fifo.ts'
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { hlcToMs } from '../../base/time/hlc.ts'
-import { remainingExpirySeconds } from '../../model/message.ts'
+import { remainingExpirySeconds } from '../../domain/message.ts'
 import {
   type InboundMessage,
   type OutboundMessage,

@@ -1,6 +1,6 @@
 import { type ComponentChildren, createContext, type VNode } from 'preact'
 import { useContext, useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import { findStray, findStrayInFilter, findStrayInPattern } from '../../model/stray-characters.ts'
+import { findStray, findStrayInFilter, findStrayInPattern } from '../../domain/stray-characters.ts'
 import { ApiError } from '../api/index.ts'
 import { Icon } from './icon.tsx'
 import { Notice } from './states.tsx'

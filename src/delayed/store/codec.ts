@@ -1,8 +1,8 @@
 import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
 import { COPIED_BYTES, checked, type Field, listOf, struct, VARINT, variants } from '../../base/bytes/fields.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type { StepResponse } from '../../kv/range/tenant-removal.ts'
 import { createEntryReader, createEntryWriter } from '../../kv/range/wire.ts'
-import type { TenantId } from '../../model/ids.ts'
 import type { CancelOutcome, DelayedRestoreOutcome } from '../contract.ts'
 import { decodeRecord, ID, ID_BYTES } from './schema.ts'
 

@@ -1,5 +1,7 @@
 import { unreachable } from '../../base/assert.ts'
 import { asBuffer } from '../../base/bytes/binary.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import { crossed } from '../../domain/thresholds.ts'
 import { compareBytes, keyAfter } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import { readFirst, rowsOf } from '../../kv/engine/scan.ts'
@@ -11,8 +13,6 @@ import {
   type TenantRemover,
   withTenantRemoval,
 } from '../../kv/range/tenant-removal.ts'
-import type { TenantId } from '../../model/ids.ts'
-import { crossed } from '../../model/thresholds.ts'
 import type { CancelOutcome, DelayedUsage } from '../contract.ts'
 import {
   type AddCommand,

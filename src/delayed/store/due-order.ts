@@ -1,6 +1,6 @@
+import type { TenantId } from '../../domain/ids.ts'
 import { compareBytes, keyAfter, laterStart } from '../../kv/engine/bytes.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
-import type { TenantId } from '../../model/ids.ts'
 import { CIVIL_DUE, dueMsOf, type Head, ID_BYTES, PART, parseKey, partKey, withDueMs } from './schema.ts'
 
 /** The lowest id with a civil due time. */

@@ -1,8 +1,8 @@
 import { unreachable } from '../../base/assert.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import { topicMatches } from '../../domain/topic.ts'
 import { compareBytes, earlierEnd } from '../../kv/engine/bytes.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
-import type { TenantId } from '../../model/ids.ts'
-import { topicMatches } from '../../model/topic.ts'
 import type { DelayedSummary, DelayedUsage } from '../contract.ts'
 import { inDueOrder } from './due-order.ts'
 import {

@@ -1,6 +1,6 @@
+import { isValidTopicName } from '../../domain/topic.ts'
 import { compareBytes } from '../../kv/engine/bytes.ts'
 import { demand, type GroupCheck, type Pass, describeTotals as text } from '../../kv/range/reconcile.ts'
-import { isValidTopicName } from '../../model/topic.ts'
 import {
   CIVIL_DUE,
   decodeBatch,

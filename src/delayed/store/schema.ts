@@ -21,8 +21,8 @@
 import { asBuffer, BinaryReader, BinaryWriter, binaryFormat } from '../../base/bytes/binary.ts'
 import { type Field, listOf, struct, VARINT, type ValueOf } from '../../base/bytes/fields.ts'
 import { hashBytes, hashText, murmurFinish } from '../../base/bytes/hash.ts'
-import type { TenantId } from '../../model/ids.ts'
-import { STORED_MESSAGE } from '../../model/message.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import { STORED_MESSAGE } from '../../domain/message.ts'
 import type { DelayedMessage, DelayedUsage } from '../contract.ts'
 
 export const PART = { batch: 0x62, head: 0x68, message: 0x6d, marks: 0x71 } as const

@@ -1,8 +1,8 @@
 import { textBytes } from '../../base/text/text-bytes.ts'
-import { isConnectorInbox, partitionOf, queuesTopic } from '../../model/connector-inbox.ts'
-import type { InboxId, TenantId } from '../../model/ids.ts'
-import { isStreamInbox, parseStreamInbox } from '../../model/stream-inbox.ts'
-import { crossed } from '../../model/thresholds.ts'
+import { isConnectorInbox, partitionOf, queuesTopic } from '../../domain/connector-inbox.ts'
+import type { InboxId, TenantId } from '../../domain/ids.ts'
+import { isStreamInbox, parseStreamInbox } from '../../domain/stream-inbox.ts'
+import { crossed } from '../../domain/thresholds.ts'
 import type {
   GroupMember,
   MatchedGroup,

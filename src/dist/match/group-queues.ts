@@ -1,4 +1,4 @@
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type { GroupQueues, Route, SharedGroup } from '../contract.ts'
 
 type Listener = (incarnation: number | null) => void

@@ -1,4 +1,4 @@
-import { exceeds } from '../../model/thresholds.ts'
+import { exceeds } from '../../domain/thresholds.ts'
 import type { MatchedInbox, SessionWalk, UnlistedSessions } from '../contract.ts'
 
 /**

@@ -1,6 +1,6 @@
 /** Merges the subscriptions with which one queue matches a topic. */
 
-import type { InboxId } from '../../model/ids.ts'
+import type { InboxId } from '../../domain/ids.ts'
 import type { MatchedInbox } from '../contract.ts'
 import { unpackOptions } from '../subscription-options.ts'
 

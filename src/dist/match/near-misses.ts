@@ -3,8 +3,8 @@
  * the sorted keys of the stored routes, one letter at a time. The work depends on the topic, not on the number of routes.
  */
 import { asBuffer } from '../../base/bytes/binary.ts'
-import type { TenantId } from '../../model/ids.ts'
-import { topicMatches } from '../../model/topic.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import { topicMatches } from '../../domain/topic.ts'
 import type { NearMiss, NearMisses } from '../contract.ts'
 import { filterStart, readRoute, tenantEnd } from '../store/schema.ts'
 import type { ScanRoutes } from './session-walk.ts'

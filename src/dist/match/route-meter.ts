@@ -1,5 +1,5 @@
 import { textBytes } from '../../base/text/text-bytes.ts'
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type { RouteMemory } from '../contract.ts'
 
 /** A route and a node of the trie, in their typed arrays. */

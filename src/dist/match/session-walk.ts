@@ -9,8 +9,8 @@
 
 import { asBuffer } from '../../base/bytes/binary.ts'
 import { unpooled } from '../../base/bytes/unpooled.ts'
+import type { InboxId, TenantId } from '../../domain/ids.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
-import type { InboxId, TenantId } from '../../model/ids.ts'
 import type { MatchedInbox, SessionWalk } from '../contract.ts'
 import { incarnationOf, optionsOf, sessionBounds } from '../store/schema.ts'
 import { FilterHistory, type HistoryMark, type RouteValue } from './filter-history.ts'

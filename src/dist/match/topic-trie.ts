@@ -1,5 +1,5 @@
 import { textBytes } from '../../base/text/text-bytes.ts'
-import { crossed, thresholds } from '../../model/thresholds.ts'
+import { crossed, thresholds } from '../../domain/thresholds.ts'
 import { HashIndex, mix, Records } from './arena.ts'
 import { type Interner, LevelBuffer } from './interner.ts'
 

@@ -1,4 +1,4 @@
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type { Receiver } from '../contract.ts'
 import { HashIndex, mix, Records } from './arena.ts'
 import { type Interner, LevelBuffer } from './interner.ts'

@@ -1,4 +1,4 @@
-import type { InboxId, TenantId } from '../../model/ids.ts'
+import type { InboxId, TenantId } from '../../domain/ids.ts'
 import type { MatchedInbox, SessionWalk, UnlistedSessions } from '../contract.ts'
 import { unpackOptions } from '../subscription-options.ts'
 import { type MergedInbox, mergeRoute } from './merged-inbox.ts'

@@ -1,8 +1,8 @@
+import { isValidTopicFilter } from '../../domain/topic.ts'
 import { compareBytes } from '../../kv/engine/bytes.ts'
 import type { Mend } from '../../kv/mend/mend.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { demand, type Pass } from '../../kv/range/reconcile.ts'
-import { isValidTopicFilter } from '../../model/topic.ts'
 import type { Route } from '../contract.ts'
 import { readRoute, routeKey, routeValue } from './schema.ts'
 

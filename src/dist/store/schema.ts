@@ -1,7 +1,7 @@
 import { unreachable } from '../../base/assert.ts'
 import { asBuffer } from '../../base/bytes/binary.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { InboxId, TenantId } from '../../model/ids.ts'
+import type { InboxId, TenantId } from '../../domain/ids.ts'
 import type { GroupMember, Receiver, Route } from '../contract.ts'
 import { packOptions, unpackOptions } from '../subscription-options.ts'
 

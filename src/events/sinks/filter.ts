@@ -1,5 +1,5 @@
 import { globMatches } from '../../base/text/glob.ts'
-import { isTenantName } from '../../model/ids.ts'
+import { isTenantName } from '../../domain/ids.ts'
 import { EVENTS, type EventType } from '../catalogue.ts'
 import type { BrokerEvent } from '../contract.ts'
 import type { SinkOptions } from './options.ts'

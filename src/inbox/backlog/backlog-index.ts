@@ -1,8 +1,8 @@
 /** Hot path (benchmark: `insert`): a queue that is not among the deepest costs one failed lookup per batch. */
 
+import { isDeadLetterInbox } from '../../domain/dead-letter-inbox.ts'
+import type { SpaceCeilings } from '../../domain/space-ceiling.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
-import { isDeadLetterInbox } from '../../model/dead-letter-inbox.ts'
-import type { SpaceCeilings } from '../../model/space-ceiling.ts'
 import { reachesCeiling } from '../queue/store/ceiling.ts'
 import type { QueueState } from '../queue/store/queue-record.ts'
 import type { QueueChange } from '../store/effects.ts'

@@ -1,7 +1,7 @@
 /** Finds the queues that need an operator: those with one of the `QueueProblems`, and the largest. */
 
+import type { TenantId } from '../../domain/ids.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
-import type { TenantId } from '../../model/ids.ts'
 import { qos0AtMsOf, readGroup } from '../groups/store/group-record.ts'
 import { storedBytes } from '../queue/store/queue-record.ts'
 import { refusesMessages } from '../queue/store/refusal.ts'

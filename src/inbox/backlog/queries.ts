@@ -1,6 +1,6 @@
+import type { TenantId } from '../../domain/ids.ts'
 import { compareBytes, earlierEnd, laterStart } from '../../kv/engine/bytes.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
-import type { TenantId } from '../../model/ids.ts'
 import type { InboxObserver } from '../observer.ts'
 import { QUEUE_RECORD, storedBytes } from '../queue/store/queue-record.ts'
 import type { InboxCoprocessor } from '../store/coprocessor.ts'

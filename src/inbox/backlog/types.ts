@@ -1,5 +1,5 @@
 import { compareUtf16 } from '../../base/collections/top-k.ts'
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 
 export const QUEUE_KINDS = ['session', 'group', 'dead-letters'] as const
 export type QueueKind = (typeof QUEUE_KINDS)[number]

@@ -1,6 +1,6 @@
+import { isConnectorInbox } from '../../domain/connector-inbox.ts'
+import type { InboxId, TenantId } from '../../domain/ids.ts'
 import { compareBytes } from '../../kv/engine/bytes.ts'
-import { isConnectorInbox } from '../../model/connector-inbox.ts'
-import type { InboxId, TenantId } from '../../model/ids.ts'
 import { kindOf } from '../backlog/backlog-index.ts'
 import type { FeedEntry, InboxKey } from '../contract.ts'
 import { partitionIn, rootInbox, sequenceBase } from '../partitions/store/partitions.ts'

@@ -4,7 +4,7 @@ import type { AttachRequest, InboxSubscription } from '../sessions/contract.ts'
 
 /**
  * Manages the stored message queues of connectors. A connector's topics are divided into partitions, and each partition
- * has its own queue. `model/connector-inbox.ts` defines the queues' names. Like a session's queue, each is read with
+ * has its own queue. `domain/connector-inbox.ts` defines the queues' names. Like a session's queue, each is read with
  * {@link Inbox.open} and released with {@link Inbox.detach}. All other session operations ignore them.
  */
 export interface ConnectorInboxes {

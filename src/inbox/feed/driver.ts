@@ -1,4 +1,4 @@
-import type { Message } from '../../model/message.ts'
+import type { Message } from '../../domain/message.ts'
 import type { Feed, FeedEntry, FeedSink, InsertTarget, SessionHandle } from '../contract.ts'
 import { unqueuedEntry } from '../queue/store/queue-entry-codec.ts'
 import { keyOf, parseStart } from '../store/schema.ts'

@@ -1,6 +1,6 @@
 import { unreachable } from '../../base/assert.ts'
-import type { OrderBy } from '../../model/group-order.ts'
-import type { Message } from '../../model/message.ts'
+import type { OrderBy } from '../../domain/group-order.ts'
+import type { Message } from '../../domain/message.ts'
 import type { Feed, FeedEntry, FeedOptions, FeedSink, SessionHandle } from '../contract.ts'
 import type { OpenedResponse } from '../groups/store/types.ts'
 import { nameOf } from '../store/schema.ts'

@@ -1,6 +1,6 @@
+import type { InboxId } from '../../domain/ids.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
-import type { InboxId } from '../../model/ids.ts'
 import { type BacklogIndex, tenantOf } from '../backlog/backlog-index.ts'
 import { scoreOf } from '../backlog/tracked-queue.ts'
 import { readGroup } from '../groups/store/group-record.ts'

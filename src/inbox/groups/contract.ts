@@ -1,7 +1,7 @@
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import type { GroupSettings } from '../../model/group-settings.ts'
-import type { InboxId, TenantId } from '../../model/ids.ts'
-import type { SharedFilter } from '../../model/topic.ts'
+import type { GroupSettings } from '../../domain/group-settings.ts'
+import type { InboxId, TenantId } from '../../domain/ids.ts'
+import type { SharedFilter } from '../../domain/topic.ts'
 import type { GroupKey, InboxKey, SessionHandle } from '../keys.ts'
 import type { InboxLimits } from '../queue/contract.ts'
 

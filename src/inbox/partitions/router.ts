@@ -10,9 +10,9 @@
 
 import { hashText, murmurFinish } from '../../base/bytes/hash.ts'
 import { unpooled } from '../../base/bytes/unpooled.ts'
+import { orderingKey } from '../../domain/group-order.ts'
+import { QueueFull } from '../../domain/refusals.ts'
 import type { Done, MutateOptions } from '../../kv/client/client.ts'
-import { orderingKey } from '../../model/group-order.ts'
-import { QueueFull } from '../../model/refusals.ts'
 import type { InsertCommand } from '../queue/store/types.ts'
 import type { InboxRanges } from '../ranges.ts'
 import { nameOf, ownerNameOf, parseStart } from '../store/schema.ts'

@@ -1,4 +1,4 @@
-import type { PresenceState } from '../../model/presence.ts'
+import type { PresenceState } from '../../domain/presence.ts'
 import type { PresenceChange } from '../contract.ts'
 import type { InboxRanges } from '../ranges.ts'
 import { keyOf, parseStart } from '../store/schema.ts'

@@ -1,5 +1,5 @@
-import type { TenantId } from '../../model/ids.ts'
-import type { PresenceState } from '../../model/presence.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import type { PresenceState } from '../../domain/presence.ts'
 
 /** Publishes the presence states of the ranges that this node leads. */
 export interface PresencePublisher {

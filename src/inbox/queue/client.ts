@@ -1,6 +1,6 @@
 import type { Logger } from '../../base/logging.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
-import { SpaceCeilings } from '../../model/space-ceiling.ts'
+import { SpaceCeilings } from '../../domain/space-ceiling.ts'
 import type { QueueCalls, QueueSize } from '../contract.ts'
 import { mutatePartitions, throughPartitions } from '../partitions/tree.ts'
 import { fenceOf, type InboxRanges, inboxKey, queryAt } from '../ranges.ts'

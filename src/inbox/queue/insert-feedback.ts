@@ -1,5 +1,5 @@
-import type { TenantId } from '../../model/ids.ts'
-import { messageBytes } from '../../model/message.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import { messageBytes } from '../../domain/message.ts'
 import type { Insert, InsertResult } from '../contract.ts'
 import type { FullQueues } from './full-queues.ts'
 import type { InsertDone, InsertResponse } from './insert.ts'

@@ -5,9 +5,9 @@
 
 import { unpooled } from '../../base/bytes/unpooled.ts'
 import { heapCapacity } from '../../base/collections/capacity.ts'
+import type { InboxId, TenantId } from '../../domain/ids.ts'
+import { type Message, messageBytes } from '../../domain/message.ts'
 import type { Done, MutateOptions } from '../../kv/client/client.ts'
-import type { InboxId, TenantId } from '../../model/ids.ts'
-import { type Message, messageBytes } from '../../model/message.ts'
 import type { Insert, InsertResult, InsertTarget } from '../contract.ts'
 import { inboxStart } from '../store/schema.ts'
 import type { Response } from '../store/tables.ts'

@@ -1,4 +1,4 @@
-import { crossed, thresholds } from '../../model/thresholds.ts'
+import { crossed, thresholds } from '../../domain/thresholds.ts'
 import type { InboxRanges } from '../ranges.ts'
 import type { InboxRef } from '../store/command.ts'
 import type { InboxQueryResult } from '../store/tables.ts'

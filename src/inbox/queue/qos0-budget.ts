@@ -1,5 +1,5 @@
 import { heapCapacity, weigh } from '../../base/collections/capacity.ts'
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type { Insert } from '../contract.ts'
 
 /** The bound for one tenant. A node with 512 MiB has it in full, because its bursts are as large as those of any other. */

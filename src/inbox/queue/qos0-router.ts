@@ -15,11 +15,11 @@
  */
 
 import { Fifo } from '../../base/collections/fifo.ts'
+import { BY_PUBLISHER, orderingKey } from '../../domain/group-order.ts'
+import type { InboxId, NodeId, TenantId } from '../../domain/ids.ts'
+import type { Message } from '../../domain/message.ts'
+import { QueueFull } from '../../domain/refusals.ts'
 import type { Done, MutateOptions } from '../../kv/client/client.ts'
-import { BY_PUBLISHER, orderingKey } from '../../model/group-order.ts'
-import type { InboxId, NodeId, TenantId } from '../../model/ids.ts'
-import type { Message } from '../../model/message.ts'
-import { QueueFull } from '../../model/refusals.ts'
 import type { InboxKey, Insert, InsertResult, InsertTarget, SessionHandle } from '../contract.ts'
 import type { FeedScheduler } from '../feed/feed-scheduler.ts'
 import type { GroupFeed } from '../feed/group-feed.ts'

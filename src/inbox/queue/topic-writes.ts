@@ -2,7 +2,7 @@
  * Keeps a topic's order when a persistent session's subscription is lowered to QoS 0. The next message then bypasses the
  * queue, and must wait for the write of the previous one.
  */
-import type { InboxId, TenantId } from '../../model/ids.ts'
+import type { InboxId, TenantId } from '../../domain/ids.ts'
 import type { Insert, InsertTarget } from '../contract.ts'
 
 /** The writes of one message to its queues. */

@@ -1,14 +1,14 @@
 /** A declared group's settings are stored twice: in the catalog, and in its queue. Either is rebuilt from the other. */
 
 import { restoreRoute } from '../../dist/index.ts'
+import { orderKeyOf } from '../../domain/group-order.ts'
+import type { GroupSettings } from '../../domain/group-settings.ts'
+import { limitOrNull } from '../../domain/queue-limits.ts'
 import { within } from '../../kv/engine/bytes.ts'
 import type { Mend } from '../../kv/mend/mend.ts'
 import { BoundedReader } from '../../kv/range/boundary.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { under } from '../../kv/range/reconcile.ts'
-import { orderKeyOf } from '../../model/group-order.ts'
-import type { GroupSettings } from '../../model/group-settings.ts'
-import { limitOrNull } from '../../model/queue-limits.ts'
 import type { GroupKey } from '../contract.ts'
 import { declareCommand, rootOf } from '../groups/declared-queues.ts'
 import { declare } from '../groups/store/group-declaration.ts'

@@ -1,7 +1,7 @@
+import { isValidTopicFilter, isValidTopicName } from '../../domain/topic.ts'
 import { FIRST_KEY } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import { demand, type Pass } from '../../kv/range/reconcile.ts'
-import { isValidTopicFilter, isValidTopicName } from '../../model/topic.ts'
 import { RESTORE_RECORD } from '../backup/store/restore-mark.ts'
 import { CONNECTOR_RECORD } from '../connectors/store/connector-record.ts'
 import type { InboxKey, InboxSubscription } from '../contract.ts'

@@ -1,6 +1,6 @@
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import type { InboxId, TenantId } from '../../model/ids.ts'
-import type { OfflineReason } from '../../model/presence.ts'
+import type { InboxId, TenantId } from '../../domain/ids.ts'
+import type { OfflineReason } from '../../domain/presence.ts'
 import type { GroupKey, InboxKey, SessionHandle } from '../keys.ts'
 import type { InboxLimits } from '../queue/contract.ts'
 import type { Will } from '../wills/contract.ts'

@@ -1,4 +1,4 @@
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import { type InboxRanges, inboxKey, propose } from '../ranges.ts'
 import { ALL_TENANTS } from '../store/schema.ts'
 import type { InboxQueryResult } from '../store/tables.ts'

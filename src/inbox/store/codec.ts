@@ -13,7 +13,7 @@
 
 import { assert } from '../../base/assert.ts'
 import { BinaryWriter } from '../../base/bytes/binary.ts'
-import { type Message, STORED_MESSAGE } from '../../model/message.ts'
+import { type Message, STORED_MESSAGE } from '../../domain/message.ts'
 import type { Layout } from './definition.ts'
 import { readExtension, writeExtension } from './extensions.ts'
 import { InsertCodes } from './released-encodings.ts'

@@ -2,9 +2,9 @@
 
 import type { BinaryWriter } from '../../base/bytes/binary.ts'
 import { type Fields, struct } from '../../base/bytes/fields.ts'
+import type { Message } from '../../domain/message.ts'
 import type { Scan } from '../../kv/engine/engine.ts'
 import type { QueryContext, Reader } from '../../kv/range/coprocessor.ts'
-import type { Message } from '../../model/message.ts'
 import type { Keyed } from './command.ts'
 import type { InboxTxn } from './transaction.ts'
 import { damaged, type RecordReader } from './wire.ts'

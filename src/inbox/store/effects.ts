@@ -1,5 +1,5 @@
-import type { TenantId } from '../../model/ids.ts'
-import type { Message } from '../../model/message.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import type { Message } from '../../domain/message.ts'
 import type { FeedEntry, InboxSubscription, InboxUsage, WillOwner } from '../contract.ts'
 import type { Holder } from '../fencing/store/holders.ts'
 import type { PresenceRecord } from '../presence/store/presence-record.ts'

@@ -1,7 +1,7 @@
 import { BinaryWriter } from '../../base/bytes/binary.ts'
 import type { Field } from '../../base/bytes/fields.ts'
+import { NO_BYTES } from '../../domain/message.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
-import { NO_BYTES } from '../../model/message.ts'
 import { withKind } from './schema.ts'
 import { createRecordReader, damaged, type RecordReader } from './wire.ts'
 

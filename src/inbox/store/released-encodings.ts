@@ -29,8 +29,8 @@
 
 import type { BinaryWriter } from '../../base/bytes/binary.ts'
 import { struct, TEXT, VARINT } from '../../base/bytes/fields.ts'
-import type { InboxId } from '../../model/ids.ts'
-import type { Message, QoS } from '../../model/message.ts'
+import type { InboxId } from '../../domain/ids.ts'
+import type { Message, QoS } from '../../domain/message.ts'
 import type { Dedup, InsertCopy } from '../contract.ts'
 import { PROGRESS } from '../groups/store/group-record.ts'
 import {

@@ -1,6 +1,6 @@
 /** Collects the subjects' commands and queries, and derives their types. Only a new subject changes this file. */
 
-import type { Message } from '../../model/message.ts'
+import type { Message } from '../../domain/message.ts'
 import { BACKLOG_COMMANDS } from '../backlog/store/commands.ts'
 import { BACKLOG_QUERIES } from '../backlog/store/queries.ts'
 import { BACKUP_COMMANDS, BACKUP_QUERIES } from '../backup/store/commands.ts'

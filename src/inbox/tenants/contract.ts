@@ -1,4 +1,4 @@
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type { RangeBytes } from '../../tenant/usage/range-bytes.ts'
 import type { UsageView } from '../../tenant/usage/usage-view.ts'
 

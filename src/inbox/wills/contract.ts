@@ -1,4 +1,4 @@
-import type { Message } from '../../model/message.ts'
+import type { Message } from '../../domain/message.ts'
 import type { InboxKey } from '../keys.ts'
 
 export interface WillCalls {

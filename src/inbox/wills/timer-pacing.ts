@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/time/clock.ts'
-import { reaches, THRESHOLD_DEFAULTS } from '../../model/thresholds.ts'
+import { reaches, THRESHOLD_DEFAULTS } from '../../domain/thresholds.ts'
 import type { InboxCoprocessor } from '../store/coprocessor.ts'
 
 export const WILLS_IN_FLIGHT_MAX = THRESHOLD_DEFAULTS.willsInFlightMax

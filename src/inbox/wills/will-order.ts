@@ -9,7 +9,7 @@
 
 import { backoffMs } from '../../base/scheduling/backoff.ts'
 import { type Clock, sleep } from '../../base/time/clock.ts'
-import { QueueFull } from '../../model/refusals.ts'
+import { QueueFull } from '../../domain/refusals.ts'
 import type { InboxKey, ReturningClient, WillPublisher } from '../contract.ts'
 import { type InboxRanges, inboxKey, queryAt } from '../ranges.ts'
 import type { OpenGates } from '../store/older-releases.ts'

@@ -1,5 +1,5 @@
 import type { Logger } from '../../base/logging.ts'
-import type { NodeId, TenantId } from '../../model/ids.ts'
+import type { NodeId, TenantId } from '../../domain/ids.ts'
 import type { MetaAccess } from '../controller/meta-settings.ts'
 import type { MetaChange } from '../meta/index.ts'
 import { type CatalogEntry, type CatalogKind, formerDefaultsIn } from './kind.ts'

@@ -6,7 +6,7 @@
  *     tombstones   <id>              a deleted record whose data may still exist
  */
 import type { Gate } from '../../cluster/feature-gates.ts'
-import type { NodeId, TenantId } from '../../model/ids.ts'
+import type { NodeId, TenantId } from '../../domain/ids.ts'
 import type { ClusterLimitName } from './cluster-limits.ts'
 
 export interface Named {

@@ -1,4 +1,4 @@
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 
 /** Takes the step at `position`, or the first step if that is null. Returns the next position, or null at the end. */
 export type WalkStage<Position> = (tenant: TenantId, position: Position | null) => Promise<Position | null>

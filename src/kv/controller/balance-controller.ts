@@ -4,7 +4,7 @@ import type { Logger } from '../../base/logging.ts'
 import { BackgroundTask, type When } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { MemberRecord, UnderlayPort } from '../../cluster/underlay/index.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import {
   type BalancingProgress,
   balance,

@@ -3,7 +3,7 @@ import type { Logger } from '../../base/logging.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { UnderlayPort } from '../../cluster/underlay/index.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { RangeClient } from '../client/client.ts'
 import type { MetaCommand, MetaQuery, MetaQueryResult, MetaResponse, MetaState } from '../meta/index.ts'
 

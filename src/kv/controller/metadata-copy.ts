@@ -1,5 +1,5 @@
 import { type Clock, within } from '../../base/time/clock.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { MetaObserver } from '../meta/index.ts'
 
 /** A CONNECT waits for the metadata only this long after the node's start, so that a node that reaches no seed serves clients. */

@@ -7,7 +7,7 @@ import { identityOf, liveMembers, parentOf, rpcAddressOf } from '../../cluster/m
 import type { Keys } from '../../cluster/overlay/index.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import type { MemberRecord, UnderlayMember, UnderlayPort } from '../../cluster/underlay/index.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { Peers } from '../../rpc/index.ts'
 import type { MetaState } from '../meta/index.ts'
 import type { ServiceName } from '../range/coprocessor.ts'

@@ -6,7 +6,7 @@ import type { HealthReason } from '../../cluster/health.ts'
 import { identityOf, liveMembers, parentOf } from '../../cluster/member-metadata.ts'
 import type { KeyEvent, Keys } from '../../cluster/overlay/index.ts'
 import type { MemberRecord, UnderlayPort } from '../../cluster/underlay/index.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type * as proto from '../../rpc/generated/node.ts'
 import type { PeerClocks } from '../../rpc/index.ts'
 import {

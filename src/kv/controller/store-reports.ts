@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/time/clock.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import { compareEpochs } from '../range/boundary.ts'
 import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
 import {

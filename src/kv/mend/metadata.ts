@@ -1,6 +1,6 @@
 /** Rebuilds the bookkeeping of the meta range: the cluster's identity, its key spaces and its revisions. */
 
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import { encodeFirstVoters, KEY_SPACES_SECTION } from '../controller/key-space-record.ts'
 import { isKeySpace } from '../key-spaces.ts'
 import type { ClusterRecord, MetaChange, Setting } from '../meta/contract.ts'

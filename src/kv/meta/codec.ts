@@ -16,7 +16,7 @@ import {
   whole,
 } from '../../base/bytes/fields.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import { entryCodec } from '../range/wire.ts'
 import { RECORD_COMMAND_FIELDS } from '../records/codec.ts'
 import type { MetaCommand, SettingChange, SettingLimit } from './contract.ts'

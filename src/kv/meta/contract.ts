@@ -1,4 +1,4 @@
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { RecordCommand, RecordWriteResult } from '../records/contract.ts'
 
 /** The cluster's identity, written once by the node that founded the cluster. */

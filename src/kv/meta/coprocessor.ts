@@ -1,6 +1,6 @@
 import { unreachable } from '../../base/assert.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { Bounds, Write } from '../engine/engine.ts'
 import { rowsOf } from '../engine/scan.ts'
 import type { Coprocessor, MutateContext, Mutation, Reader } from '../range/coprocessor.ts'

@@ -1,7 +1,7 @@
 import { asBuffer, type BinaryReader, type BinaryWriter } from '../../base/bytes/binary.ts'
 import { BOOLEAN, type Field, listOf, SLICED_BYTES, STRICT_TEXT, struct, U8, VARINT } from '../../base/bytes/fields.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import { createEntryReader, createEntryWriter } from '../range/wire.ts'
 import type { ClusterRecord, MetaChange, MetaMember, Origin, RemovedNode, Setting } from './contract.ts'
 

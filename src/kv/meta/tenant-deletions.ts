@@ -1,5 +1,5 @@
 /**
- * What the cluster metadata holds while a tenant is deleted. `services/tenants/deletion/README.md` describes the protocol.
+ * What the cluster metadata holds while a tenant is deleted. `features/tenant/deletion/README.md` describes the protocol.
  *
  *     tenant-deletions   <tenant>             the progress, as JSON
  *     tenant-notices     <process>/<tenant>   a {@link Notice}: isFenced u8 | isFinal u8

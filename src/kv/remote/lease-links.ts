@@ -1,5 +1,5 @@
 import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../base/bytes/binary.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import { CHANNEL, type MessageChannel, type Peers } from '../../rpc/index.ts'
 import type { LeaseResponse, MatchMessage } from '../lease/index.ts'
 import { BYTES } from './bytes-codec.ts'

@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import { CHANNEL, type IncomingCall, type Peers, type RequestChannel } from '../../rpc/index.ts'
 import { HOLD_MS } from '../client/client.ts'
 import type { BatchCallback, CommandBatch, QueryCallback, QueryRequest, RangeTransport } from '../client/transport.ts'

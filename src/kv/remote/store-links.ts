@@ -1,7 +1,7 @@
 import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import { CHANNEL, jsonCodec, type MessageChannel, type Peers } from '../../rpc/index.ts'
 import type { Store } from '../store/store.ts'
 import type { Packet } from '../store/transport/packet.ts'

@@ -7,8 +7,8 @@
  *
  * Source: MQTT 5.0 3.1, 3.2; 3.1.1 3.1, 3.2; 3.1 3.1, 3.2.
  */
-import type { QoS } from '../../model/message.ts'
-import { isValidTopicName } from '../../model/topic.ts'
+import type { QoS } from '../../domain/message.ts'
+import { isValidTopicName } from '../../domain/topic.ts'
 import { ByteReader } from './byte-reader.ts'
 import { finish, refusal, refusalOf } from './decode-error.ts'
 import { isMinimalLength } from './frame.ts'

@@ -3,8 +3,8 @@
  *
  * Source: MQTT 5.0 3.8 to 3.11 and 4.8.2; 3.1.1 3.8 to 3.11; 3.1 3.8 to 3.11.
  */
-import type { QoS } from '../../model/message.ts'
-import { isShared, isValidTopicFilter } from '../../model/topic.ts'
+import type { QoS } from '../../domain/message.ts'
+import { isShared, isValidTopicFilter } from '../../domain/topic.ts'
 import type { ByteReader } from './byte-reader.ts'
 import { finish } from './decode-error.ts'
 import type { DecodeError, Suback, Subscribe, Subscription, Unsuback, Unsubscribe } from './packet.ts'

@@ -6,7 +6,7 @@
  *
  * Source: MQTT 5.0 chapter 3; 3.1.1 chapter 3; 3.1 chapter 3, whose laxer rules apply to 3.1 clients.
  */
-import type { QoS } from '../../model/message.ts'
+import type { QoS } from '../../domain/message.ts'
 import { AckView, parseAck } from './ack.ts'
 import { ByteReader } from './byte-reader.ts'
 import { decodeConnack, decodeConnect } from './decode-connect.ts'

@@ -7,7 +7,7 @@
  * Source: MQTT 5.0 section 3.3.
  */
 import { assert } from '../../base/assert.ts'
-import { NO_BYTES, NO_EXPIRY } from '../../model/message.ts'
+import { NO_BYTES, NO_EXPIRY } from '../../domain/message.ts'
 import { PACKET, type ProtocolVersion } from './packet-type.ts'
 import { PROPERTY } from './property-bytes.ts'
 import { copyBytes, varintSize, writeVarint } from './varint.ts'

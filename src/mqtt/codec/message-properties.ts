@@ -2,7 +2,7 @@
  * Converts a message's forwarded properties between their encoded bytes and an object. Used by code that publishes or
  * displays messages without an MQTT packet, such as the HTTP API.
  */
-import { NO_BYTES } from '../../model/message.ts'
+import { NO_BYTES } from '../../domain/message.ts'
 import { ByteReader } from './byte-reader.ts'
 import { ByteWriter } from './byte-writer.ts'
 import type { MessageProperties } from './packet.ts'

@@ -5,7 +5,7 @@
  * Names are the specification's, in camel case. A decoded packet owns its bytes. Reason codes are those of version 5
  * in every version: 3.x return codes exist on the wire only.
  */
-import type { QoS } from '../../model/message.ts'
+import type { QoS } from '../../domain/message.ts'
 import type { ProtocolVersion } from './packet-type.ts'
 
 export type UserProperties = [name: string, value: string][]

@@ -4,7 +4,7 @@
  *
  * Source: MQTT 5.0 section 2.2.2.2 (table 2-4), and each property's own section for its rule.
  */
-import { isValidTopicName } from '../../model/topic.ts'
+import { isValidTopicName } from '../../domain/topic.ts'
 import type { ByteReader } from './byte-reader.ts'
 import type { ByteWriter } from './byte-writer.ts'
 import { PACKET } from './packet-type.ts'

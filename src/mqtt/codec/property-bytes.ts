@@ -5,7 +5,7 @@
  *
  * Source: MQTT 5.0 section 2.2.2.2.
  */
-import { NO_BYTES } from '../../model/message.ts'
+import { NO_BYTES } from '../../domain/message.ts'
 import { copyBytes, readVarint, varintSize } from './varint.ts'
 
 export const PROPERTY = {

@@ -6,7 +6,7 @@
  *
  * Source: MQTT 5.0 section 3.3.
  */
-import { NO_BYTES, NO_EXPIRY } from '../../model/message.ts'
+import { NO_BYTES, NO_EXPIRY } from '../../domain/message.ts'
 import { isMinimalLength } from './frame.ts'
 import type { ProtocolVersion } from './packet-type.ts'
 import { PROPERTY, stripProperties } from './property-bytes.ts'

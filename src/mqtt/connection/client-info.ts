@@ -1,5 +1,5 @@
+import type { TenantId } from '../../domain/ids.ts'
 import type { SessionHandle } from '../../inbox/index.ts'
-import type { TenantId } from '../../model/ids.ts'
 import type { TenantQuotaUsage } from '../../tenant/index.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
 import type { ConnectionInfo } from '../listener/index.ts'

@@ -1,7 +1,7 @@
-import type { QoS } from '../../model/message.ts'
+import type { QoS } from '../../domain/message.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { ClientQueue } from '../inbound/client-queue.ts'
 import type { Transport } from '../listener/index.ts'
-import type { Services } from '../services.ts'
 import type { ClientInfo } from './client-info.ts'
 import type { ReadAhead } from './read-ahead.ts'
 
@@ -34,7 +34,7 @@ export class ClosedInput {
   readonly #parser: InputParser
   readonly #client: Pick<ClientInfo, 'tenant' | 'clientId'>
   readonly #inbound: { readonly queue: ClientQueue | null }
-  readonly #services: Services<'clock' | 'defer' | 'events'>
+  readonly #deps: Dependencies<'clock' | 'defer' | 'events'>
   /** Null if no input was left. */
   readonly #ahead: ReadAhead | null
   #isReplaced = false
@@ -48,13 +48,13 @@ export class ClosedInput {
     parser: InputParser,
     client: Pick<ClientInfo, 'tenant' | 'clientId'>,
     inbound: { readonly queue: ClientQueue | null },
-    services: Services<'clock' | 'defer' | 'events'>,
+    deps: Dependencies<'clock' | 'defer' | 'events'>,
     ahead: ReadAhead | null,
   ) {
     this.#parser = parser
     this.#client = client
     this.#inbound = inbound
-    this.#services = services
+    this.#deps = deps
     this.#ahead = ahead
   }
 
@@ -70,7 +70,7 @@ export class ClosedInput {
    */
   read(transport: Transport | null, wasPaused: boolean): void {
     const ahead = this.#ahead!
-    const { clock, defer } = this.#services
+    const { clock, defer } = this.#deps
     let resolve!: (isDisconnected: boolean) => void
     this.restRead = new Promise((settle) => {
       resolve = settle
@@ -148,6 +148,6 @@ export class ClosedInput {
   #countDropped(): void {
     const { tenant, clientId } = this.#client
     for (const [qos, count] of this.#ahead!.takeSkipped().entries())
-      if (count > 0) this.#services.events.drop('rate', tenant, clientId, '', qos as QoS, count)
+      if (count > 0) this.#deps.events.drop('rate', tenant, clientId, '', qos as QoS, count)
   }
 }

@@ -8,7 +8,7 @@
 
 import { containBug } from '../../base/net/fault-boundary.ts'
 import type { Step } from '../../base/scheduling/scheduler.ts'
-import { crossed, exceeds, thresholds } from '../../model/thresholds.ts'
+import { crossed, exceeds, thresholds } from '../../domain/thresholds.ts'
 import type { DecodeError, Packet } from '../codec/index.ts'
 import {
   ACK_BYTES_MAX,
@@ -28,11 +28,11 @@ import {
   writeAck,
   writePingresp,
 } from '../codec/index.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { ClientQueue, QueueLink } from '../inbound/client-queue.ts'
 import type { Transport } from '../listener/index.ts'
 import { MemoryAccount } from '../memory/account.ts'
 import { decodedBytes, REQUEST_BYTES } from '../memory/input-memory.ts'
-import type { Services } from '../services.ts'
 import { Backpressure, type BackpressureControl, type BackpressureReason, type HoldScope } from './backpressure.ts'
 import type { Client } from './client-info.ts'
 import { ClosedInput, type InputParser } from './closed-input.ts'
@@ -60,7 +60,7 @@ const READ_AHEAD_BYTES_MIN = 16 * 1024
 
 const ackView = new AckView()
 
-export type ConnectionServices = Services<
+export type ConnectionDependencies = Dependencies<
   | 'clock'
   | 'counters'
   | 'defer'
@@ -144,7 +144,7 @@ export class Connection
   readonly #transport: Transport
   readonly #reader: FrameReader
   readonly #client: SessionHandler
-  readonly #services: ConnectionServices
+  readonly #deps: ConnectionDependencies
   #inbound: PublishHandler | null = null
   #deliveries: DeliveryHandler | null = null
   #readBytes = 0
@@ -175,15 +175,15 @@ export class Connection
   /** True from a `client.slow` event until the output has drained. */
   #slow = false
 
-  constructor(transport: Transport, client: SessionHandler, services: ConnectionServices) {
+  constructor(transport: Transport, client: SessionHandler, deps: ConnectionDependencies) {
     this.#transport = transport
     this.#client = client
-    this.#services = services
-    this.memory = new MemoryAccount(services.memory, 'input')
-    const outputMemory = new MemoryAccount(services.memory, 'output')
-    this.output = new WriteBuffer(transport, services.flushQueue, client.traffic, outputMemory)
+    this.#deps = deps
+    this.memory = new MemoryAccount(deps.memory, 'input')
+    const outputMemory = new MemoryAccount(deps.memory, 'output')
+    this.output = new WriteBuffer(transport, deps.flushQueue, client.traffic, outputMemory)
     this.output.isEncrypted = client.socket.type === 'tls' || client.socket.type === 'wss'
-    this.#reader = new FrameReader(services.limits.packetBytesMax)
+    this.#reader = new FrameReader(deps.limits.packetBytesMax)
     // Use `bind`, not arrow functions. V8 allocates an arrow function that is assigned to a property in the old
     // generation, where it would keep a closed connection in memory for minutes.
     transport.onData = this.#onData.bind(this)
@@ -252,7 +252,7 @@ export class Connection
   contain(error: unknown): void {
     if (this.#inbound !== null) throw error
     const { listener, remoteAddress: address } = this.#client.socket
-    containBug(this.#services.log, { listener, address }, error)
+    containBug(this.#deps.log, { listener, address }, error)
     this.dropInput()
     this.#transport.destroy()
   }
@@ -272,9 +272,9 @@ export class Connection
     if (this.output.unsentBytes > 0) this.#drained()
     const { unsentBytes } = this.output
     if (unsentBytes === 0) this.#slow = false
-    else if (!this.#slow && unsentBytes >= this.#services.limits.outputBytesMax * SLOW_SHARE) {
+    else if (!this.#slow && unsentBytes >= this.#deps.limits.outputBytesMax * SLOW_SHARE) {
       this.#slow = true
-      this.#services.events.report('client.slow', this.#client.tenant, this.#client.clientId, 0, { unsentBytes })
+      this.#deps.events.report('client.slow', this.#client.tenant, this.#client.clientId, 0, { unsentBytes })
     }
   }
 
@@ -287,7 +287,7 @@ export class Connection
     else if (this.#pausedChecks < thresholds.readAheadAfterChecks) this.#pausedChecks++
     if (this.#readsAhead) {
       crossed('readAheadAfterChecks')
-      this.#services.inbox.lease.check(this.#services.clock.monotonic())
+      this.#deps.inbox.lease.check(this.#deps.clock.monotonic())
       if (this.#open) this.#readAhead()
     }
     this.#endForWill()
@@ -304,7 +304,7 @@ export class Connection
    */
   #readAhead(): void {
     const { output } = this
-    const { inbox } = this.#services
+    const { inbox } = this.#deps
     const ahead = this.#ensureAhead()
     ahead.take(this.#reader)
     this.#chargeInput()
@@ -323,13 +323,13 @@ export class Connection
   }
 
   get #readAheadBytesMax(): number {
-    const { counters, limits } = this.#services
+    const { counters, limits } = this.#deps
     const hasMemory = counters.readAheadBytes < limits.readAheadBytesMax && this.#client.quota.mayReadAhead
     return hasMemory ? READ_AHEAD_BYTES_MAX : READ_AHEAD_BYTES_MIN
   }
 
   #ensureAhead(): ReadAhead {
-    this.#ahead ??= new ReadAhead(this.#client.version, [this.#services.counters, this.#client.quota])
+    this.#ahead ??= new ReadAhead(this.#client.version, [this.#deps.counters, this.#client.quota])
     return this.#ahead
   }
 
@@ -338,7 +338,7 @@ export class Connection
     ahead.pings = 0
     ahead.isAnswered = true
     for (let at = 0; at < responses.length; at = writePingresp(responses, at))
-      this.#services.events.report('client.pinged', this.#client.tenant, this.#client.clientId, 0, {})
+      this.#deps.events.report('client.pinged', this.#client.tenant, this.#client.clientId, 0, {})
     return responses
   }
 
@@ -360,7 +360,7 @@ export class Connection
   /** Closes the socket once its pending writes are done. */
   end(): void {
     if (this.#unwritten === null) this.#transport.end()
-    else endInSlices(this.#transport, this.#unwritten, this.#services.clock)
+    else endInSlices(this.#transport, this.#unwritten, this.#deps.clock)
     this.#unwritten = null
   }
 
@@ -376,7 +376,7 @@ export class Connection
     const ahead = this.#open && !this.isInputOver && isWanted ? this.#ensureAhead() : null
     if (ahead === null || !keepsPublishes) this.dropInput()
     if (!this.#open) return
-    this.closedInput = new ClosedInput(this, this.#client, this.#inbound!, this.#services, ahead)
+    this.closedInput = new ClosedInput(this, this.#client, this.#inbound!, this.#deps, ahead)
     if (ahead === null) return
     ahead.take(this.#reader)
     ahead.bytesMax = Math.min(ahead.bytesMax, this.#readAheadBytesMax)
@@ -478,7 +478,7 @@ export class Connection
     if (!this.takesPublishes) return
     this.backpressure ??= new Backpressure(
       { pause: this.stopInput.bind(this), resume: this.continueInput.bind(this) },
-      this.#services.counters.backpressure,
+      this.#deps.counters.backpressure,
     )
     if (!this.#open) this.backpressure.close()
     this.backpressure.hold(reason, queue, scope)
@@ -546,7 +546,7 @@ export class Connection
   }
 
   noteActivity(): void {
-    this.#client.onActivity(this.#services.clock.monotonic())
+    this.#client.onActivity(this.#deps.clock.monotonic())
   }
 
   /**
@@ -554,11 +554,11 @@ export class Connection
    * which can cost as much as thousands of normal ones.
    */
   yieldIfExhausted(): void {
-    if (this.#pauses === 0 && this.#services.scheduler.exhausted()) this.#yield()
+    if (this.#pauses === 0 && this.#deps.scheduler.exhausted()) this.#yield()
   }
 
   #yield(): void {
-    const { counters, scheduler } = this.#services
+    const { counters, scheduler } = this.#deps
     counters.turnDeferrals++
     if (this.#client.session.state === 'closed') {
       this.stopInput()
@@ -625,9 +625,9 @@ export class Connection
     this.#transport.readsLittle = this.memory.budget.isShort
     this.#readBytes += chunk.length
     this.#client.traffic.read(chunk.length)
-    const nowMs = this.#services.clock.monotonic()
+    const nowMs = this.#deps.clock.monotonic()
     this.#client.onActivity(nowMs)
-    const { lease } = this.#services.inbox
+    const { lease } = this.#deps.inbox
     // This node's right to serve persistent sessions (its lease) is time-limited, and may have expired while the
     // process was stalled. If so, close those sessions' connections before handling any input.
     if (nowMs >= lease.untilMs) lease.check(nowMs)
@@ -639,7 +639,7 @@ export class Connection
       if (this.#open) this.#transport.pause()
       return this.#retainInput()
     }
-    const { scheduler } = this.#services
+    const { scheduler } = this.#deps
     scheduler.begin()
     scheduler.inputAtMs = nowMs
     // Postpone parsing if the event loop is too busy. CONNECTs are scheduled separately from other packets, because
@@ -651,7 +651,7 @@ export class Connection
       return this.#retainInput()
     }
     this.#parse(!isAcknowledging)
-    this.#services.flushQueue.readEnded()
+    this.#deps.flushQueue.readEnded()
   }
 
   #retainInput(): void {
@@ -700,7 +700,7 @@ export class Connection
   }
 
   #parse(mayYield = true): void {
-    const { scheduler } = this.#services
+    const { scheduler } = this.#deps
     scheduler.begin()
     this.#parsing = true
     let count = 0
@@ -732,7 +732,7 @@ export class Connection
     else if (LargePackets.isArriving(this.#reader))
       (this.#large ??= new LargePackets(this.memory, this)).admit(this.#reader)
     this.#chargeInput()
-    this.#services.flushQueue.flushIfFull()
+    this.#deps.flushQueue.flushIfFull()
     if (this.#socket === 'closing' && !this.paused && this.#open) this.#endAtClose()
   }
 
@@ -792,14 +792,14 @@ export class Connection
     this.#rateLimiter =
       publishesPerSecondMax + readBytesPerSecondMax === 0
         ? null
-        : new ClientRateLimiter(this.#client, this, this.#services, settings)
+        : new ClientRateLimiter(this.#client, this, this.#deps, settings)
     if (!this.#open) return
     if (writtenBytesPerSecondMax === 0 && this.#throttledWriter === null) return
     this.#throttledWriter?.release()
     this.#throttledWriter =
       writtenBytesPerSecondMax === 0
         ? null
-        : new ThrottledWriter(transport, writtenBytesPerSecondMax, this.#services.clock, () => this.#drained())
+        : new ThrottledWriter(transport, writtenBytesPerSecondMax, this.#deps.clock, () => this.#drained())
     this.output.sink = this.#throttledWriter ?? transport
   }
 
@@ -810,7 +810,7 @@ export class Connection
       if (type >= PACKET.PUBACK && type <= PACKET.PUBCOMP) return this.#onAck(reader)
       // A PINGREQ with an overlong length encoding goes to the decoder, which rejects it [MQTT-1.5.5-1].
       if (reader.body - reader.start === 2 && isPingreq(reader.first, reader.body, reader.end)) {
-        this.#services.events.report('client.pinged', this.#client.tenant, this.#client.clientId, 0, {})
+        this.#deps.events.report('client.pinged', this.#client.tenant, this.#client.clientId, 0, {})
         const at = this.output.reserve(2)
         writePingresp(this.output.buffer!, at)
         // An idle fleet's pings would otherwise each hold a slab until the turn ends.
@@ -829,7 +829,7 @@ export class Connection
     if (packet.type === 'disconnect') {
       const cause = packet.reasonCode === REASON.SUCCESS ? 'withdrawal' : 'departure'
       this.#endInput({ cause, end: () => this.#client.onPacket(packet) })
-      return this.#services.scheduler.checkOverrun()
+      return this.#deps.scheduler.checkOverrun()
     }
     if (!this.#open || (packet.type !== 'subscribe' && packet.type !== 'unsubscribe')) this.#client.onPacket(packet)
     else if (!this.#inbound!.ensureQueue().pushChange(packet, end - start, () => this.#client.onPacket(packet)))

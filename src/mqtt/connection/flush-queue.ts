@@ -1,4 +1,4 @@
-import { crossed, thresholds } from '../../model/thresholds.ts'
+import { crossed, thresholds } from '../../domain/thresholds.ts'
 
 /** The part of a connection's write buffer that the flush queue needs. */
 export interface Flushable {

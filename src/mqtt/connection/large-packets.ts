@@ -1,4 +1,4 @@
-import { exceeds } from '../../model/thresholds.ts'
+import { exceeds } from '../../domain/thresholds.ts'
 import type { FrameReader } from '../codec/index.ts'
 import type { MemoryAccount } from '../memory/account.ts'
 

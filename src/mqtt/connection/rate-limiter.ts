@@ -1,7 +1,7 @@
 import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { BackpressureControl } from './backpressure.ts'
 import type { Client } from './client-info.ts'
 
@@ -20,7 +20,7 @@ export class ClientRateLimiter {
   isSpent = false
   readonly #client: Client
   readonly #link: BackpressureControl
-  readonly #services: Services<'clock' | 'events'>
+  readonly #deps: Dependencies<'clock' | 'events'>
   readonly #settings: RateSettings
   readonly #publishes: TokenBucket | null
   readonly #bytes: TokenBucket | null
@@ -29,14 +29,14 @@ export class ClientRateLimiter {
   constructor(
     client: Client,
     link: BackpressureControl,
-    services: Services<'clock' | 'events'>,
+    deps: Dependencies<'clock' | 'events'>,
     settings: RateSettings,
   ) {
-    const nowMs = services.clock.monotonic()
+    const nowMs = deps.clock.monotonic()
     const allow = (perSecond: number) => (perSecond === 0 ? null : new TokenBucket(perSecond, nowMs))
     this.#client = client
     this.#link = link
-    this.#services = services
+    this.#deps = deps
     this.#settings = settings
     this.#publishes = allow(settings.publishesPerSecondMax)
     this.#bytes = allow(settings.readBytesPerSecondMax)
@@ -49,7 +49,7 @@ export class ClientRateLimiter {
   published(count: number): number {
     if (this.#publishes === null) return Number.POSITIVE_INFINITY
     this.#publishes.spend(count)
-    const left = Math.floor(this.#publishes.refill(this.#services.clock.monotonic()))
+    const left = Math.floor(this.#publishes.refill(this.#deps.clock.monotonic()))
     this.isSpent = left < 1
     return left
   }
@@ -74,22 +74,22 @@ export class ClientRateLimiter {
   read(bytes: number): void {
     if (this.#bytes === null) return
     this.#bytes.spend(bytes)
-    if (this.#bytes.refill(this.#services.clock.monotonic()) >= 1) return
+    if (this.#bytes.refill(this.#deps.clock.monotonic()) >= 1) return
     this.#report('readBytesPerSecondMax', this.#bytes.perSecond)
     this.#pause(this.#bytes)
   }
 
   #pause(bucket: TokenBucket): void {
     this.#link.hold('client-rate')
-    const { clock } = this.#services
+    const { clock } = this.#deps
     clock.after(bucket.waitMs(clock.monotonic()), () => this.#link.release('client-rate'))
   }
 
   #report(resource: string, limit: number): void {
     const { tenant, clientId } = this.#client
-    const nowMs = this.#services.clock.monotonic()
+    const nowMs = this.#deps.clock.monotonic()
     if (nowMs - this.#reportedAtMs < REPORT_INTERVAL_MS) return
     this.#reportedAtMs = nowMs
-    this.#services.events.report('tenant.quota', tenant, clientId, REASON.MESSAGE_RATE_TOO_HIGH, { resource, limit })
+    this.#deps.events.report('tenant.quota', tenant, clientId, REASON.MESSAGE_RATE_TOO_HIGH, { resource, limit })
   }
 }

@@ -1,5 +1,5 @@
-import { exceeds, THRESHOLD_DEFAULTS } from '../../model/thresholds.ts'
-import { hasWildcard, parseSharedFilter, topicMatches } from '../../model/topic.ts'
+import { exceeds, THRESHOLD_DEFAULTS } from '../../domain/thresholds.ts'
+import { hasWildcard, parseSharedFilter, topicMatches } from '../../domain/topic.ts'
 import { STREAM_PREFIX } from '../../stream/index.ts'
 import type { Subscribe, Unsubscribe } from '../codec/index.ts'
 

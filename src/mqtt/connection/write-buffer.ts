@@ -6,7 +6,7 @@
  * and a slab returns to the pool if the kernel accepted it synchronously. A large payload is not copied.
  */
 
-import { crossed, thresholds } from '../../model/thresholds.ts'
+import { crossed, thresholds } from '../../domain/thresholds.ts'
 import { MemoryAccount } from '../memory/account.ts'
 import { MemoryBudget } from '../memory/budget.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'

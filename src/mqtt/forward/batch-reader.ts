@@ -5,8 +5,8 @@
  * Hot path: it exposes offsets into the batch and allocates only for a numbered message (bench/micro/deliver.ts).
  */
 
+import { NO_EXPIRY, type QoS } from '../../domain/message.ts'
 import type { Identity } from '../../inbox/index.ts'
-import { NO_EXPIRY, type QoS } from '../../model/message.ts'
 import type { ProtocolVersion } from '../codec/index.ts'
 import { FLAG, FORMAT, HEADER_BYTES, KIND, RECORD, type TopicNames } from './batch-writer.ts'
 

@@ -1,4 +1,4 @@
-import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
+import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../domain/thresholds.ts'
 import type { DeliveryReceipts } from '../routing/clean/remote-route.ts'
 import { BatchWriter, HEADER_BYTES } from './batch-writer.ts'
 

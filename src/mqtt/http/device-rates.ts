@@ -2,7 +2,7 @@ import { hash } from 'node:crypto'
 import { setBounded } from '../../base/collections/bounded-map.ts'
 import { TokenBucket } from '../../base/scheduling/token-bucket.ts'
 import { REASON } from '../codec/index.ts'
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { Device } from './login.ts'
 import { RequestRefused } from './responses.ts'
 
@@ -23,11 +23,11 @@ interface Rate {
  * have no user, and are told apart by client id, or else by address.
  */
 export class DeviceRates {
-  readonly #services: Services<'clock' | 'events'>
+  readonly #deps: Dependencies<'clock' | 'events'>
   readonly #rates = new Map<string, Rate>()
 
-  constructor(services: Services<'clock' | 'events'>) {
-    this.#services = services
+  constructor(deps: Dependencies<'clock' | 'events'>) {
+    this.#deps = deps
   }
 
   /** Throws if the device has used up a rate. Otherwise it charges `amount`, which may overdraw the rate. */
@@ -35,7 +35,7 @@ export class DeviceRates {
     const { tenant, clientId, identity, socket } = device
     const limit = device.settings[setting]
     if (limit === 0) return
-    const nowMs = this.#services.clock.monotonic()
+    const nowMs = this.#deps.clock.monotonic()
     const anonymous = device.isAssigned ? socket.remoteAddress : clientId
     // The limit is part of the key, so that logins with different limits do not refill each other's bucket.
     const name = [setting, limit, tenant, identity.user, identity.user === '' ? anonymous : ''].join('\0')
@@ -47,7 +47,7 @@ export class DeviceRates {
     const reasonCode = REASON.MESSAGE_RATE_TOO_HIGH
     if (nowMs - rate.reportedAtMs >= REPORT_INTERVAL_MS) {
       rate.reportedAtMs = nowMs
-      this.#services.events.report('tenant.quota', tenant, clientId, reasonCode, { resource: setting, limit })
+      this.#deps.events.report('tenant.quota', tenant, clientId, reasonCode, { resource: setting, limit })
     }
     const refusal = new RequestRefused(429, `The client has exceeded ${setting} (${limit})`, reasonCode)
     refusal.headers['Retry-After'] = String(Math.ceil(waitMs / 1000))

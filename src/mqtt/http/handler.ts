@@ -1,13 +1,13 @@
 import type { IncomingMessage } from 'node:http'
+import type { Dependencies } from '../dependencies.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
 import type { TrustedProxies } from '../listener/trusted-proxies.ts'
 import { listsOrigin, mayUseHost, type PagePolicy } from '../listener/web-pages.ts'
-import type { Services } from '../services.ts'
 import type { Refusal } from '../session/effects.ts'
 import type { Downloads } from './downloads.ts'
 import type { Exchange } from './exchange.ts'
 import type { ConnectionLogin, Device } from './login.ts'
-import { DevicePublisher, type PublisherServices } from './publisher.ts'
+import { DevicePublisher, type PublisherDependencies } from './publisher.ts'
 import { Query } from './query.ts'
 import { entityTagOf, selectPart } from './ranges.ts'
 import { reportRefusal, type Sender } from './refusal-events.ts'
@@ -32,9 +32,11 @@ import {
   refusedAs,
   retainedHeaders,
 } from './responses.ts'
-import { type RetainedServices, readRetained } from './retained.ts'
+import { type RetainedDependencies, readRetained } from './retained.ts'
 
-export type HandlerServices = PublisherServices & RetainedServices & Services<'exclusions' | 'log' | 'scheduler'>
+export type HandlerDependencies = PublisherDependencies &
+  RetainedDependencies &
+  Dependencies<'exclusions' | 'log' | 'scheduler'>
 
 /** The connection that a request arrived on, with the options of its listener. */
 export interface Peer {
@@ -47,17 +49,17 @@ export interface Peer {
 
 /** Turns the requests of devices into responses. */
 export class DeviceHandler {
-  readonly #services: HandlerServices
+  readonly #deps: HandlerDependencies
   readonly #unavailability: () => Refusal | null
   readonly #downloads: Downloads
   readonly #publisher: DevicePublisher
 
   /** @param unavailability returns why this process takes no requests, or null if it does */
-  constructor(services: HandlerServices, downloads: Downloads, unavailability: () => Refusal | null) {
-    this.#services = services
+  constructor(deps: HandlerDependencies, downloads: Downloads, unavailability: () => Refusal | null) {
+    this.#deps = deps
     this.#unavailability = unavailability
     this.#downloads = downloads
-    this.#publisher = new DevicePublisher(services)
+    this.#publisher = new DevicePublisher(deps)
   }
 
   /** Never rejects. */
@@ -66,8 +68,7 @@ export class DeviceHandler {
       return await this.#route(exchange, peer)
     } catch (error) {
       const refusal = refusalOf(error)
-      if (refusal === null)
-        this.#services.log.error({ err: error, listener: peer.socket.listener }, 'HTTP request failed')
+      if (refusal === null) this.#deps.log.error({ err: error, listener: peer.socket.listener }, 'HTTP request failed')
       // A connection that has already sent a refusal has also reported it.
       else if (!exchange.request.socket.writableEnded) this.report(refusal, exchange, peer)
       return problemResponse(refusal ?? new RequestRefused(500, "Internal error: see the broker's log"))
@@ -78,7 +79,7 @@ export class DeviceHandler {
 
   /** Shows a refusal in the log and in traces. `exchange` is null if the request's headers could not be read. */
   report(refusal: RequestRefused, exchange: Exchange | null, peer: Peer): void {
-    reportRefusal(this.#services.events, refusal, exchange?.request ?? null, () => senderOf(exchange, peer))
+    reportRefusal(this.#deps.events, refusal, exchange?.request ?? null, () => senderOf(exchange, peer))
   }
 
   async #route(exchange: Exchange, peer: Peer): Promise<Response> {
@@ -100,7 +101,7 @@ export class DeviceHandler {
     const credentials = credentialsOf(request, query, peer)
     const device = await peer.login.authenticate(clientOf(exchange, peer), credentials, readClientId(query))
     exchange.admit(device)
-    const { scheduler } = this.#services
+    const { scheduler } = this.#deps
     scheduler.begin()
     if (scheduler.exhausted()) await scheduler.turn('live', device.tenant)
     if (!publishes) return await this.#download(exchange, device, topic)
@@ -113,19 +114,19 @@ export class DeviceHandler {
 
   async #checkAvailable(): Promise<void> {
     // A node that has just started gets a moment to receive the cluster's metadata, as for a CONNECT.
-    await this.#services.exclusions.loading()
+    await this.#deps.exclusions.loading()
     const unavailability = this.#unavailability()
     if (unavailability !== null) throw refusedAs(unavailability)
   }
 
   async #download(exchange: Exchange, device: Device, topic: string): Promise<Response> {
-    const message = await readRetained(this.#services, this.#downloads, device, topic)
+    const message = await readRetained(this.#deps, this.#downloads, device, topic)
     const tag = entityTagOf(message.payload)
     const { status, headers, start, end } = selectPart(exchange.request, tag, message.payload.length)
     const body = this.#downloads.hold(device.tenant, tag, message.payload, exchange).subarray(start, end)
     if (status !== 304 && exchange.request.method === 'GET')
-      this.#services.traffic.meter.sentMessage(device.tenant, { ...message, payload: body })
-    return { status, headers: Object.assign(headers, retainedHeaders(message, this.#services.clock.now())), body }
+      this.#deps.traffic.meter.sentMessage(device.tenant, { ...message, payload: body })
+    return { status, headers: Object.assign(headers, retainedHeaders(message, this.#deps.clock.now())), body }
   }
 }
 

@@ -3,7 +3,7 @@ import { currentLimits, loginReader, userNameReader, withSparkplugPermissions } 
 import { BrokerError } from '../../base/errors.ts'
 import { isPromise } from '../../base/scheduling/is-promise.ts'
 import { wallClock } from '../../base/time/clock.ts'
-import type { InboxId, TenantId } from '../../model/ids.ts'
+import type { InboxId, TenantId } from '../../domain/ids.ts'
 import type { LoginDiagnosis } from '../../plugin/contract.ts'
 import type { AuthRequest, AuthResult, Identity, TenantSettings } from '../../plugin/index.ts'
 import { LoginWait } from '../../plugin/login-wait.ts'
@@ -11,11 +11,11 @@ import { hasToken, withoutToken } from '../../rpc/access/token-masking.ts'
 import { withUserLimits } from '../../tenant/index.ts'
 import { BUSY, type Ticket } from '../admission/index.ts'
 import { hasControlCharacters, REASON } from '../codec/index.ts'
+import type { Dependencies } from '../dependencies.ts'
 import { applyCertificate, toClientCertificate } from '../lifecycle/auth-request.ts'
 import { isRefusal, SessionAccess, STORE_UNAVAILABLE } from '../lifecycle/session-access.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
-import type { Services } from '../services.ts'
 import type { Refusal } from '../session/effects.ts'
 import type { Sender } from './refusal-events.ts'
 import { type Credentials, isClientId } from './request.ts'
@@ -39,7 +39,7 @@ const CONTROL_CHARACTERS: Refusal = {
   reason: 'The client id or user name contains a control character or a non-character',
 }
 
-export type LoginServices = Services<
+export type LoginDependencies = Dependencies<
   'admission' | 'assignClientId' | 'auth' | 'checkAdmission' | 'clock' | 'exclusions' | 'inbox' | 'settings' | 'table'
 > & { clientEvents: Pick<ClientEvents, 'refused'> }
 
@@ -71,19 +71,19 @@ interface Login {
 /** Authenticates the requests of one connection, with the checks of a CONNECT. It reuses the last accepted login. */
 export class ConnectionLogin {
   hasLoggedIn = false
-  readonly #services: LoginServices
+  readonly #deps: LoginDependencies
   /** The connection's place in admission control, from its TLS handshake. */
   #ticket: Ticket | null
   #last: Login | null = null
 
-  constructor(services: LoginServices, ticket: Ticket | null) {
-    this.#services = services
+  constructor(deps: LoginDependencies, ticket: Ticket | null) {
+    this.#deps = deps
     this.#ticket = ticket
   }
 
   /** Rejects with {@link RequestRefused}. */
   async authenticate(socket: ConnectionInfo, credentials: Credentials, clientId: string | null): Promise<Device> {
-    const { auth, clock } = this.#services
+    const { auth, clock } = this.#deps
     const key = createHash('sha256')
       .update(JSON.stringify([credentials.username, clientId, socket.remoteAddress]))
       .update(credentials.password ?? '')
@@ -111,7 +111,7 @@ export class ConnectionLogin {
 
   /** Returns the sender of the current request, or throws if it has been shut out since its login. */
   current(): Device {
-    const { exclusions, checkAdmission, settings: tenants, clock } = this.#services
+    const { exclusions, checkAdmission, settings: tenants, clock } = this.#deps
     const { claim, identity } = this.#last!
     const { tenant, expiresAtMs = null } = identity
     const refusal =
@@ -132,13 +132,13 @@ export class ConnectionLogin {
 
   /** Gives up the connection's place in admission control, if no login has used it. */
   endArrival(): void {
-    if (this.#ticket !== null) this.#services.admission.end(this.#ticket)
+    if (this.#ticket !== null) this.#deps.admission.end(this.#ticket)
     this.#ticket = null
   }
 
   /** Returns who a request that has not logged in claims to be from. */
   claimedSender(socket: ConnectionInfo, credentials: Credentials, given: string | null): Sender {
-    const { auth } = this.#services
+    const { auth } = this.#deps
     const claim = this.#claimOf(socket, credentials, given)
     const named =
       auth.claimedLogin?.(authRequestOf(claim)) ?? loginReader(auth.tenantFromUser)(withoutToken(claim.username ?? ''))
@@ -156,7 +156,7 @@ export class ConnectionLogin {
    * certificate's. A token must not become one, because rules and ACLs pass ids on.
    */
   #claimOf(socket: ConnectionInfo, { username, password }: Credentials, given: string | null): Claim {
-    const { auth, assignClientId } = this.#services
+    const { auth, assignClientId } = this.#deps
     // The id omits even an invalid tenant: a webhook may accept such a name, and its device must keep its id.
     const user = username !== null && !hasToken(username) && userNameReader(auth.tenantFromUser)(username).user
     const name =
@@ -171,7 +171,7 @@ export class ConnectionLogin {
 
   /** @param isNew false if the connection only renews its login, which does not count as a new connection */
   async #logIn(claim: Claim, isNew: boolean): Promise<Identity> {
-    const { admission, exclusions, settings } = this.#services
+    const { admission, exclusions, settings } = this.#deps
     // A banned client costs no password hash or webhook call.
     const exclusion = exclusions.check(claim, null) ?? exclusions.barred(null)
     if (exclusion !== null) throw this.#refuse(claim, null, exclusion)
@@ -205,7 +205,7 @@ export class ConnectionLogin {
 
   /** Waits for admission control, which divides the logins between tenants and distrusts addresses with failed ones. */
   #admit({ socket, username }: Claim): Promise<Ticket> {
-    const { admission, auth } = this.#services
+    const { admission, auth } = this.#deps
     const admitted = this.#ticket
     this.#ticket = null
     return new Promise((resolve, reject) => {
@@ -228,7 +228,7 @@ export class ConnectionLogin {
   }
 
   async #verify(claim: Claim, wait: LoginWait): Promise<AuthResult> {
-    const { admission, auth, clock } = this.#services
+    const { admission, auth, clock } = this.#deps
     const startedMs = clock.monotonic()
     const response = auth.authenticate(authRequestOf(claim), wait)
     const result = await response
@@ -237,7 +237,7 @@ export class ConnectionLogin {
   }
 
   #checkRate(tenant: TenantId): Promise<Refusal | null> {
-    const { table, clock } = this.#services
+    const { table, clock } = this.#deps
     const { connectsPerSecond } = table.quotas.of(tenant).rates
     return new Promise((resolve) =>
       connectsPerSecond.acquire(1, clock.monotonic() + RATE_WAIT_MS, (granted) => resolve(granted ? null : TOO_FAST)),
@@ -247,10 +247,10 @@ export class ConnectionLogin {
   /** Refuses a client id that is reserved for another user, because permissions with `%c` would grant that user's topics. */
   async #checkClientId({ clientId, isAssigned }: Claim, identity: Identity): Promise<Refusal | null> {
     if (isAssigned) return null
-    const services = this.#services
+    const deps = this.#deps
     const key = { tenant: identity.tenant, inbox: clientId as InboxId }
     // A request discards no session, so only a reservation can refuse it.
-    const rights = new SessionAccess(services, { key, identity, cleanStart: true, sessionOwner: 'client-id' })
+    const rights = new SessionAccess(deps, { key, identity, cleanStart: true, sessionOwner: 'client-id' })
     try {
       const access = await rights.decide()
       return isRefusal(access) ? access : null
@@ -262,7 +262,7 @@ export class ConnectionLogin {
 
   #refuse(claim: Claim, identity: Identity | null, refusal: Refusal): RequestRefused {
     if (refusal.reasonCode === REASON.BAD_USER_NAME_OR_PASSWORD || refusal.reasonCode === REASON.NOT_AUTHORIZED) {
-      const { admission, auth } = this.#services
+      const { admission, auth } = this.#deps
       const username = auth.tenantFromUser === false ? null : claim.username
       admission.lanes.failed(claim.socket.listener, username, claim.socket.remoteAddress)
     }
@@ -283,7 +283,7 @@ export class ConnectionLogin {
       socket,
       session,
     } as const
-    this.#services.clientEvents.refused(client, { reasonCode, reason, initiator: 'broker' }, diagnosis)
+    this.#deps.clientEvents.refused(client, { reasonCode, reason, initiator: 'broker' }, diagnosis)
   }
 }
 

@@ -1,18 +1,18 @@
 import { BrokerError } from '../../base/errors.ts'
-import { type Message, NO_BYTES } from '../../model/message.ts'
+import { type Message, NO_BYTES } from '../../domain/message.ts'
 import { encodeForwarded, REASON } from '../codec/index.ts'
+import type { Dependencies } from '../dependencies.ts'
 import { customizedProperties } from '../inbound/user-properties.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
 import { packetBytes } from '../routing/publication.ts'
 import { PublishAuthorizer } from '../routing/publish-authorizer.ts'
 import { senderOf } from '../routing/publish-completion.ts'
-import type { Services } from '../services.ts'
 import { DeviceRates } from './device-rates.ts'
 import type { Device } from './login.ts'
 import type { PublishOptions } from './request.ts'
 import { type RequestRefused, refusedAs } from './responses.ts'
 
-export type PublisherServices = Services<
+export type PublisherDependencies = Dependencies<
   'auth' | 'clock' | 'events' | 'hlc' | 'limits' | 'router' | 'userProperties'
 > & { clientEvents: Pick<ClientEvents, 'published'> }
 
@@ -20,22 +20,22 @@ const OPEN = { state: 'open' } as const
 
 /** Takes the payload of a request through the publish stage, as the origin `device`. */
 export class DevicePublisher {
-  readonly #services: PublisherServices
+  readonly #deps: PublisherDependencies
   readonly #rates: DeviceRates
 
-  constructor(services: PublisherServices) {
-    this.#services = services
-    this.#rates = new DeviceRates(services)
+  constructor(deps: PublisherDependencies) {
+    this.#deps = deps
+    this.#rates = new DeviceRates(deps)
   }
 
   /** The limit on the PUBLISH packet that the request stands for. */
   packetBytesMax({ settings }: Device): number {
-    return Math.min(settings.packetBytesMax, this.#services.limits.packetBytesMax)
+    return Math.min(settings.packetBytesMax, this.#deps.limits.packetBytesMax)
   }
 
   /** Resolves with the number of receivers, once every write is committed. */
   async publish(device: Device, topic: string, options: PublishOptions, payload: Buffer): Promise<number> {
-    const { router, auth, clientEvents, events } = this.#services
+    const { router, auth, clientEvents, events } = this.#deps
     const { tenant, clientId, identity, socket } = device
     const message = this.#messageOf(device, topic, options, payload)
     this.#rates.take(device, 'publishesPerSecondMax', 1)
@@ -62,7 +62,7 @@ export class DevicePublisher {
 
   /** Builds the message, and checks it against the tenant's settings. */
   #messageOf(device: Device, topic: string, options: PublishOptions, payload: Buffer): Message {
-    const { router, hlc, clock, userProperties } = this.#services
+    const { router, hlc, clock, userProperties } = this.#deps
     const { tenant, clientId, settings } = device
     const { retain, expirySeconds, contentType } = options
     const bytes = Buffer.from(topic)
@@ -103,7 +103,7 @@ export class DevicePublisher {
   }
 
   async #authorize({ tenant, clientId, identity: { permissions } }: Device, message: Message): Promise<void> {
-    const { router } = this.#services
+    const { router } = this.#deps
     const authorizer = permissions.all ? null : new PublishAuthorizer(permissions)
     const decision = await router.authorize('device', tenant, message, authorizer)
     if (decision === true) return

@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http'
+import type { TenantId } from '../../domain/ids.ts'
 import type { EventBus, EventDetail } from '../../events/index.ts'
-import type { TenantId } from '../../model/ids.ts'
 import { REASON } from '../codec/index.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
 import { boundedReason } from '../session/reason-strings.ts'

@@ -1,8 +1,8 @@
 /** Validates the URL and the headers of a device's request. Invalid input throws {@link RequestRefused}. */
 import { isUtf8 } from 'node:buffer'
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
-import { NO_EXPIRY, type QoS } from '../../model/message.ts'
-import { isValidTopicName } from '../../model/topic.ts'
+import { NO_EXPIRY, type QoS } from '../../domain/message.ts'
+import { isValidTopicName } from '../../domain/topic.ts'
 import { hasControlCharacters, REASON } from '../codec/index.ts'
 import { CLIENT_ID_BYTES_MAX } from '../session/negotiate.ts'
 import { Query } from './query.ts'

@@ -1,6 +1,6 @@
 import { STATUS_CODES } from 'node:http'
 import { BrokerError, isTemporary } from '../../base/errors.ts'
-import { type Message, NO_BYTES, NO_EXPIRY, remainingExpirySeconds } from '../../model/message.ts'
+import { type Message, NO_BYTES, NO_EXPIRY, remainingExpirySeconds } from '../../domain/message.ts'
 import { decodeForwarded, REASON, reasonName } from '../codec/index.ts'
 import type { Refusal } from '../session/effects.ts'
 import { boundedReason } from '../session/reason-strings.ts'

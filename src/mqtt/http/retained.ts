@@ -1,22 +1,22 @@
-import type { Message } from '../../model/message.ts'
-import { isShared } from '../../model/topic.ts'
+import type { Message } from '../../domain/message.ts'
+import { isShared } from '../../domain/topic.ts'
 import { REASON } from '../codec/index.ts'
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 import { isUndecided } from '../subscriptions/acl-checks.ts'
 import type { Downloads } from './downloads.ts'
 import type { Device } from './login.ts'
 import { RequestRefused, refusedAs } from './responses.ts'
 
-export type RetainedServices = Services<'events' | 'retain' | 'router' | 'table' | 'traffic'>
+export type RetainedDependencies = Dependencies<'events' | 'retain' | 'router' | 'table' | 'traffic'>
 
 /** Returns a topic's retained message, with the permissions and rates of a subscription to that topic. */
 export async function readRetained(
-  services: RetainedServices,
+  deps: RetainedDependencies,
   downloads: Downloads,
   device: Device,
   topic: string,
 ): Promise<Message> {
-  const { events, retain, router, table } = services
+  const { events, retain, router, table } = deps
   const { tenant, clientId } = device
   const { permissions } = device.identity
   // A shared filter would be authorized by its inner topic, which is not the one that is read.
@@ -38,7 +38,7 @@ export async function readRetained(
   }
   charge('retainMatchesPerSecond', 1)
   const message = await downloads.read(tenant, () => retain.get(tenant, topic))
-  const traffic = services.traffic.of(tenant)
+  const traffic = deps.traffic.of(tenant)
   traffic.retainReads++
   if (message === null) throw new RequestRefused(404, 'The topic has no retained message')
   charge('retainMatchBytesPerSecond', message.payload.length)

@@ -16,16 +16,16 @@ import { wallClock } from '../../base/time/clock.ts'
 import { CallerMemory } from '../../rpc/access/caller-memory.ts'
 import { FairPool } from '../../rpc/access/fair-pool.ts'
 import type { Ticket } from '../admission/index.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { ConnectionInfo, ListenerOptions, Transport } from '../listener/index.ts'
 import { TrustedProxies } from '../listener/trusted-proxies.ts'
 import { pagePolicyOf } from '../listener/web-pages.ts'
-import type { Services } from '../services.ts'
 import type { Refusal } from '../session/effects.ts'
 import { HttpConnection, type RequestHandler } from './connection.ts'
 import { Downloads } from './downloads.ts'
 import { Exchange } from './exchange.ts'
-import { DeviceHandler, type HandlerServices, type Peer } from './handler.ts'
-import { ConnectionLogin, type LoginServices } from './login.ts'
+import { DeviceHandler, type HandlerDependencies, type Peer } from './handler.ts'
+import { ConnectionLogin, type LoginDependencies } from './login.ts'
 import { RequestRefused } from './responses.ts'
 
 /** Maximum size of the URL and the headers together. It fits a large JWT. */
@@ -41,7 +41,7 @@ interface HttpListener extends Pick<Peer, 'pages' | 'publishByGet' | 'proxies'> 
 }
 
 export class HttpDeviceServer implements MetricSource {
-  readonly #services: HandlerServices & LoginServices
+  readonly #deps: HandlerDependencies & LoginDependencies
   readonly #handler: DeviceHandler
   readonly #parser: Server
   readonly #listeners = new Map<string, HttpListener>()
@@ -55,15 +55,15 @@ export class HttpDeviceServer implements MetricSource {
    */
   constructor(
     listeners: readonly ListenerOptions[],
-    services: HandlerServices & LoginServices & Services<'callerMemory'>,
+    deps: HandlerDependencies & LoginDependencies & Dependencies<'callerMemory'>,
     heldBytesMax: number,
     unavailability: () => Refusal | null,
   ) {
-    this.#services = services
-    const capacity = Math.min(PAYLOAD_BYTES_MAX, Math.max(heldBytesMax / 2, 4 * services.limits.packetBytesMax))
-    this.#memory = services.callerMemory ?? new CallerMemory()
+    this.#deps = deps
+    const capacity = Math.min(PAYLOAD_BYTES_MAX, Math.max(heldBytesMax / 2, 4 * deps.limits.packetBytesMax))
+    this.#memory = deps.callerMemory ?? new CallerMemory()
     this.#payloads = new FairPool({ capacity, reserve: 0, refusal: 'Too many HTTP payloads are pending on this node' })
-    this.#handler = new DeviceHandler(services, new Downloads(capacity, services.clock, this.#memory), unavailability)
+    this.#handler = new DeviceHandler(deps, new Downloads(capacity, deps.clock, this.#memory), unavailability)
     for (const listener of listeners) {
       const { name, publishByGet = false, trustedProxies = [] } = listener
       const proxies = new TrustedProxies(name, trustedProxies)
@@ -89,7 +89,7 @@ export class HttpDeviceServer implements MetricSource {
 
   accept(transport: Transport, socket: ConnectionInfo, ticket: Ticket | null): void {
     const { responses, ...options } = this.#listeners.get(socket.listener)!
-    const login = new ConnectionLogin(this.#services, ticket)
+    const login = new ConnectionLogin(this.#deps, ticket)
     const peer = { socket, login, ...options }
     const handler: RequestHandler = {
       get hasLoggedIn() {
@@ -104,8 +104,8 @@ export class HttpDeviceServer implements MetricSource {
       },
     }
     // The request takes the same link as the handshake, however slow that was.
-    const connectTimeoutMs = this.#services.limits.connectTimeoutMs + (socket.handshakeMs ?? 0)
-    const timing = { clock: wallClock(this.#services.clock), log: this.#services.log, connectTimeoutMs }
+    const connectTimeoutMs = this.#deps.limits.connectTimeoutMs + (socket.handshakeMs ?? 0)
+    const timing = { clock: wallClock(this.#deps.clock), log: this.#deps.log, connectTimeoutMs }
     const connection = new HttpConnection(transport, handler, timing, (stream) =>
       this.#parser.emit('connection', stream),
     )

@@ -1,5 +1,5 @@
+import { MessageBarred, type QueueFull } from '../../domain/refusals.ts'
 import type { WhenFull } from '../../inbox/index.ts'
-import { MessageBarred, type QueueFull } from '../../model/refusals.ts'
 import type { Entry } from '../routing/waiting/publisher-queue.ts'
 import { Wait } from '../routing/waiting/wait.ts'
 import { LinkedQueue, type QueueLink } from './client-queue.ts'

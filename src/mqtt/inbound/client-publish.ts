@@ -1,9 +1,9 @@
-import { QueueFull } from '../../model/refusals.ts'
+import { QueueFull } from '../../domain/refusals.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { PublishContext, Published } from '../routing/publish-completion.ts'
 import type { PublisherQueue } from '../routing/waiting/publisher-queue.ts'
 import { QueuedPublish } from '../routing/waiting/queued-publish.ts'
 import { Wait } from '../routing/waiting/wait.ts'
-import type { Services } from '../services.ts'
 import type { BlockedPublishes } from './blocked-publishes.ts'
 import { type ClientQueue, DroppedForRate, type LinkedQueue, type QueueLink } from './client-queue.ts'
 import type { HeldPublish } from './packet-loader.ts'
@@ -14,7 +14,7 @@ import type { NumberedPublish } from './qos2-inbound.ts'
 export interface PublishHome {
   readonly client: Publisher
   readonly link: QueueLink
-  readonly services: Services<'dist' | 'router'>
+  readonly deps: Dependencies<'dist' | 'router'>
   readonly acks: PublishAcks
   /** Returns the publishes of `queue` that wait for space in a receiver. */
   blockedOf(queue: ClientQueue): BlockedPublishes
@@ -51,7 +51,7 @@ export class ClientPublish extends QueuedPublish {
     context: PublishContext,
     done: Published,
   ) {
-    super(home.services.router.queueStage, 'client', home.client.tenant, message, context)
+    super(home.deps.router.queueStage, 'client', home.client.tenant, message, context)
     this.#home = home
     this.#queue = queue
     this.#packetId = packetId
@@ -100,7 +100,7 @@ export class ClientPublish extends QueuedPublish {
   }
 
   #prepare(): Wait | null {
-    const { services, acks } = this.#home
+    const { deps, acks } = this.#home
     const { topic, qos } = this.message
     if (qos > 0) {
       const stored = acks.refusals?.store(topic) ?? null
@@ -108,14 +108,14 @@ export class ClientPublish extends QueuedPublish {
     }
     // A node that has just started may still be loading the subscriptions. If that times out, the message goes to those
     // that are known so far.
-    if (!services.dist.isStarting?.(this.tenant)) return null
-    return new Wait('first-routes', (resume) => services.dist.awaitMatchLease(this.tenant, this.bytes, resume))
+    if (!deps.dist.isStarting?.(this.tenant)) return null
+    return new Wait('first-routes', (resume) => deps.dist.awaitMatchLease(this.tenant, this.bytes, resume))
   }
 
   #takePreparation(): Wait | null {
     const wait = this.#preparation
     this.#preparation = null
-    return wait?.kind === 'first-routes' && !this.#home.services.dist.isStarting?.(this.tenant) ? null : wait
+    return wait?.kind === 'first-routes' && !this.#home.deps.dist.isStarting?.(this.tenant) ? null : wait
   }
 
   #attemptRouting(queue: PublisherQueue): Wait | null {

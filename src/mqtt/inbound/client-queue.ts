@@ -1,6 +1,6 @@
 import { Fifo } from '../../base/collections/fifo.ts'
 import { BrokerError } from '../../base/errors.ts'
-import { exceeds, reaches, thresholds } from '../../model/thresholds.ts'
+import { exceeds, reaches, thresholds } from '../../domain/thresholds.ts'
 import type { Subscribe, Unsubscribe } from '../codec/index.ts'
 import type { BackpressureReason, HoldScope } from '../connection/backpressure.ts'
 import type { ReadControl } from '../connection/read-control.ts'

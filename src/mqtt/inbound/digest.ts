@@ -2,8 +2,8 @@
 // them, so their results must never change.
 
 import { hashBytes, hashText, murmurFinish, murmurStep } from '../../base/bytes/hash.ts'
+import type { Message } from '../../domain/message.ts'
 import type { PublishDigests } from '../../inbox/index.ts'
-import type { Message } from '../../model/message.ts'
 
 /** Returns both unsigned 32-bit digests of topic and payload. It reads the payload once. */
 export function digestsOf({ topic, payload }: Message): PublishDigests {

@@ -7,30 +7,31 @@
 
 import { BrokerError } from '../../base/errors.ts'
 import { within } from '../../base/time/clock.ts'
-import type { Message, QoS } from '../../model/message.ts'
+import type { Message, QoS } from '../../domain/message.ts'
 import type { Permissions, PublishDecision } from '../../plugin/index.ts'
 import { type FrameReader, parsePublish, REASON } from '../codec/index.ts'
 import type { PublishHandler } from '../connection/connection.ts'
 import { ANY_TOPIC } from '../connection/subscribe-barrier.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { TopicSlot } from '../routing/lookup/topic-cache.ts'
 import { PublishAuthorizer } from '../routing/publish-authorizer.ts'
 import { type PublishContext, type Published, senderOf } from '../routing/publish-completion.ts'
 import type { Authorization } from '../routing/router.ts'
 import type { Wait } from '../routing/waiting/wait.ts'
-import type { Services } from '../services.ts'
 import { RETRY_DELAY_MS } from '../session/refusals.ts'
 import { BlockedPublishes } from './blocked-publishes.ts'
 import { ClientPublish, type PublishHome } from './client-publish.ts'
 import { ClientQueue, type QueueLink } from './client-queue.ts'
 import { type HeldPublish, PacketLoader, view } from './packet-loader.ts'
-import { type AckServices, PublishAcks, type Publisher, reportOnly } from './publish-acks.ts'
+import { type AckDependencies, PublishAcks, type Publisher, reportOnly } from './publish-acks.ts'
 import { Qos0Run } from './qos0-run.ts'
 import { NumberedPublish, Qos2Inbound } from './qos2-inbound.ts'
 import { checkSettings, TopicResolver, Violation } from './topic-resolver.ts'
 
 const PUBREL_BYTES = 4
 
-export type InboundServices = AckServices & Services<'auth' | 'dist' | 'exclusions' | 'hlc' | 'userProperties'>
+export type InboundDependencies = AckDependencies &
+  Dependencies<'auth' | 'dist' | 'exclusions' | 'hlc' | 'userProperties'>
 
 interface PublisherLink extends QueueLink {
   /** False once the connection has closed, and has dropped or handled the rest of its input. */
@@ -43,7 +44,7 @@ const needsSession = (entry: unknown): boolean => entry instanceof ClientPublish
 export class Inbound implements PublishHandler, PublishHome {
   readonly client: Publisher
   readonly link: PublisherLink
-  readonly services: InboundServices
+  readonly deps: InboundDependencies
   /** Null unless something waits, or a subscription change is pending. */
   queue: ClientQueue | null = null
   #loaderOrNull: PacketLoader | null = null
@@ -61,20 +62,20 @@ export class Inbound implements PublishHandler, PublishHome {
   #isHandedOver = false
 
   /** Creates the publish handler of a client whose session is already open. */
-  constructor(client: Publisher, link: PublisherLink, services: InboundServices) {
+  constructor(client: Publisher, link: PublisherLink, deps: InboundDependencies) {
     this.client = client
     this.link = link
-    this.services = services
+    this.deps = deps
     this.permissionsChanged(client.session.identity!.permissions)
   }
 
   get #loader(): PacketLoader {
-    this.#loaderOrNull ??= new PacketLoader(this.client, this.services)
+    this.#loaderOrNull ??= new PacketLoader(this.client, this.deps)
     return this.#loaderOrNull
   }
 
   get acks(): PublishAcks {
-    this.#acksOrNull ??= new PublishAcks(this.client, this.link, this.services)
+    this.#acksOrNull ??= new PublishAcks(this.client, this.link, this.deps)
     return this.#acksOrNull
   }
 
@@ -87,7 +88,7 @@ export class Inbound implements PublishHandler, PublishHome {
     const { queue } = this
     if (queue === null || !queue.isEmpty || queue.holds(0)) return
     const { timeout } = queue.entries
-    if (timeout === null || timeout.untilMs <= this.services.clock.monotonic()) this.queue = null
+    if (timeout === null || timeout.untilMs <= this.deps.clock.monotonic()) this.queue = null
   }
 
   blockedOf(queue: ClientQueue): BlockedPublishes {
@@ -121,7 +122,7 @@ export class Inbound implements PublishHandler, PublishHome {
 
   /** Like {@link PublishAcks.settled}, but also waits for the outputs that rules hold back. */
   settled(timeoutMs: number): Promise<unknown> | null {
-    const { router, clock } = this.services
+    const { router, clock } = this.deps
     const acknowledged = this.#acksOrNull?.settled(timeoutMs) ?? null
     const { tenant, clientId } = this.client
     const flushed = router.outputsFlushed(tenant, clientId)
@@ -158,7 +159,7 @@ export class Inbound implements PublishHandler, PublishHome {
   }
 
   permissionsChanged(permissions: Permissions): void {
-    this.#generation = this.services.auth.generation
+    this.#generation = this.deps.auth.generation
     this.#authorizer = permissions.all ? null : new PublishAuthorizer(permissions)
   }
 
@@ -183,7 +184,7 @@ export class Inbound implements PublishHandler, PublishHome {
 
   onPublish(reader: FrameReader): void {
     const client = this.client
-    const { router, auth } = this.services
+    const { router, auth } = this.deps
     const failure = parsePublish(
       view,
       reader.buffer,
@@ -232,7 +233,7 @@ export class Inbound implements PublishHandler, PublishHome {
    */
   #mustQueue(slot: TopicSlot, isPlain: boolean): boolean {
     const { tenant, persistent } = this.client
-    const { dist, inbox, router } = this.services
+    const { dist, inbox, router } = this.deps
     const { qos, packetId } = view
     const { topic, derived } = slot.entry
     if (qos === 0) {
@@ -253,24 +254,24 @@ export class Inbound implements PublishHandler, PublishHome {
 
   /** Publishes a QoS 0 message without RETAIN on a plain topic, the most common case. */
   #publishQos0(slot: TopicSlot): void {
-    const { router } = this.services
+    const { router } = this.deps
     const fanout = router.topics.fanout(slot.entry)
     if (!fanout.transientOnly) return this.#publish(slot, true)
     if (fanout.wide) this.link.yieldIfExhausted()
     if (fanout.mayForward) this.#hasForwarded = true
-    this.#run ??= new Qos0Run(this.client, this.#loader, this.services)
+    this.#run ??= new Qos0Run(this.client, this.#loader, this.deps)
     if (this.#run.add(slot, fanout)) return
     this.#run.deliver()
     this.#loader.count()
     const publication = this.#loader.load(slot)
-    const done = reportOnly(this.services, this.client, slot.entry.topic, publication.payloadBytes)
+    const done = reportOnly(this.deps, this.client, slot.entry.topic, publication.payloadBytes)
     router.shortcut(this.client.tenant, publication, fanout)
     done(null, fanout.targets.length + fanout.remotes.length)
   }
 
   #publish(slot: TopicSlot, isPlain: boolean): void {
     const client = this.client
-    const { router } = this.services
+    const { router } = this.deps
     const { qos, packetId } = view
     const { topic } = slot.entry
     this.#run?.deliver()
@@ -290,14 +291,14 @@ export class Inbound implements PublishHandler, PublishHome {
         client.traffic.acknowledged(0)
         this.acks.ready(qos, packetId, fanout.empty ? REASON.NO_MATCHING_SUBSCRIBERS : 0)
       }
-      return reportOnly(this.services, client, topic, bytes, qos)(null, fanout.targets.length)
+      return reportOnly(this.deps, client, topic, bytes, qos)(null, fanout.targets.length)
     }
     // A rule may send the message, or an output, to another topic.
     if (fanout.mayForward || !isPlain) this.#hasForwarded = true
     const mayLinger = qos > 0 && this.acks.mayLinger()
     const done =
       qos === 0
-        ? reportOnly(this.services, client, topic, bytes)
+        ? reportOnly(this.deps, client, topic, bytes)
         : this.acks.expect(qos, packetId, topic, bytes, publication.properties.length)
     const link = this.link
     const context: PublishContext = { source: link, user: client.session.identity!.user, mayLinger }
@@ -312,18 +313,18 @@ export class Inbound implements PublishHandler, PublishHome {
 
   /** Reserves the acknowledgement of an authorized publish, and queues it. */
   #enqueue(held: HeldPublish, isPlain: boolean, hasWaited = false): void {
-    const { client, services } = this
+    const { client, deps } = this
     const { packetId } = held
     const { topic, qos, payload, properties } = held.message
     // A duplicate of a clean session's QoS 2 publish is only acknowledged [MQTT-4.3.3-10].
     if (qos === 2 && !client.persistent && !this.acks.receiveOnce(packetId)) return this.acks.ready(qos, packetId, 0)
     const done =
       qos === 0
-        ? reportOnly(services, client, topic, payload.length)
+        ? reportOnly(deps, client, topic, payload.length)
         : this.acks.expect(qos, packetId, topic, payload.length, properties.length)
     if (qos === 2 && client.persistent && this.#isHandedOver) return done(closedError(), 0)
     const identity = client.session.identity!
-    const context = { sender: () => senderOf(services.auth, identity, client.socket), user: identity.user }
+    const context = { sender: () => senderOf(deps.auth, identity, client.socket), user: identity.user }
     this.#push(held, isPlain, context, done, null, hasWaited)
   }
 
@@ -343,7 +344,7 @@ export class Inbound implements PublishHandler, PublishHome {
     // The publish waits for a broadcast under its new number of arrival, but a read that has begun is not repeated.
     if (deferral?.kind === 'retained-read') publish.firstWait = deferral
     if (held.message.qos === 2 && this.client.persistent) {
-      const numbered = new NumberedPublish((this.acks.qos2 ??= new Qos2Inbound(this.client, this.services)), held, done)
+      const numbered = new NumberedPublish((this.acks.qos2 ??= new Qos2Inbound(this.client, this.deps)), held, done)
       publish.numbered = numbered
       // Only when the earlier connection has finished does the session know which of its publishes are complete.
       queue.whenUnpaused(() => numbered.request())
@@ -368,7 +369,7 @@ export class Inbound implements PublishHandler, PublishHome {
   /** Reads pause until the decision, so that a client has one call to the auth plugin at a time. Null means that it failed. */
   #awaitAuthorization(slot: TopicSlot, decision: null | Promise<PublishDecision>): void {
     const held = this.#hold(slot)
-    const isPlain = this.services.router.topics.isPlain(slot)
+    const isPlain = this.deps.router.topics.isPlain(slot)
     this.link.hold('authorization')
     void Promise.resolve(decision).then((granted) => {
       if (!this.link.takesPublishes) return
@@ -381,7 +382,7 @@ export class Inbound implements PublishHandler, PublishHome {
 
   /** Refuses a publish that is not authorized. An MQTT 3.x client gets a normal acknowledgement (MQTT 3.1.1 3.3.5). */
   #deny(sent: Pick<Message, 'topic' | 'qos'>, packetId: number): void {
-    this.services.router.reportDenied(this.client.tenant, this.client.clientId, sent)
+    this.deps.router.reportDenied(this.client.tenant, this.client.clientId, sent)
     if (sent.qos > 0) this.acks.ready(sent.qos, packetId, REASON.NOT_AUTHORIZED)
   }
 
@@ -390,14 +391,14 @@ export class Inbound implements PublishHandler, PublishHome {
    * and 2, the connection is closed without an acknowledgement, so that the client resends the message.
    */
   #authorizerFailed({ topic, qos, payload }: Message): void {
-    const { client, services, link } = this
+    const { client, deps, link } = this
     if (qos === 0) {
-      services.events.drop('unavailable', client.tenant, client.clientId, topic, qos)
+      deps.events.drop('unavailable', client.tenant, client.clientId, topic, qos)
       return link.release('authorization')
     }
     const error = new BrokerError('UNAVAILABLE', 'Authorization is temporarily unavailable')
-    services.clientEvents.published(client, { topic, qos, bytes: payload.length }, error, 0)
-    services.clock.after(RETRY_DELAY_MS, () => {
+    deps.clientEvents.published(client, { topic, qos, bytes: payload.length }, error, 0)
+    deps.clock.after(RETRY_DELAY_MS, () => {
       void client.disconnect(error.reasonCode, error.message)
       link.dropInput()
     })
@@ -410,7 +411,7 @@ export class Inbound implements PublishHandler, PublishHome {
     const qos = view.qos as QoS
     this.#run?.deliver()
     // The cluster metadata may yet show that the topic is an ordinary one, so the refusal must be temporary.
-    if (qos > 0 && this.services.exclusions.lacksMetadata) {
+    if (qos > 0 && this.deps.exclusions.lacksMetadata) {
       return void this.client.disconnect(REASON.SERVER_BUSY, 'This node has not joined its cluster yet: retry')
     }
     this.#loader.count()

@@ -1,10 +1,10 @@
-import type { Message } from '../../model/message.ts'
+import type { Message } from '../../domain/message.ts'
 import type { UserPropertiesPlugin } from '../../plugin/index.ts'
 import { PublishView } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { TopicSlot } from '../routing/lookup/topic-cache.ts'
 import { Publication } from '../routing/publication.ts'
-import type { Services } from '../services.ts'
 import { customizedProperties } from './user-properties.ts'
 
 /**
@@ -14,19 +14,19 @@ import { customizedProperties } from './user-properties.ts'
 export const view = new PublishView()
 const publication = new Publication()
 
-type LoaderServices = Services<'clock' | 'hlc' | 'userProperties'>
+type LoaderDependencies = Dependencies<'clock' | 'hlc' | 'userProperties'>
 
 /** Counts one client's PUBLISH packets, and turns the current one into a message with a timestamp. */
 export class PacketLoader {
   receivedMessages = 0
   readonly #client: ClientInfo
-  readonly #services: LoaderServices
+  readonly #deps: LoaderDependencies
   /** Reading a clock costs as much as a tenth of a QoS 1 publish, so consecutive publishes share one reading. */
   #nowMs = 0
 
-  constructor(client: ClientInfo, services: LoaderServices) {
+  constructor(client: ClientInfo, deps: LoaderDependencies) {
     this.#client = client
-    this.#services = services
+    this.#deps = deps
   }
 
   /** Adds packets to the tenant's traffic counters and rate quotas. By default, it adds the current packet. */
@@ -38,7 +38,7 @@ export class PacketLoader {
 
   /** Loads the current packet without copying it. The result is valid until the next packet is loaded. */
   load(slot: TopicSlot): Publication {
-    const { hlc, clock, userProperties } = this.#services
+    const { hlc, clock, userProperties } = this.#deps
     this.#nowMs ||= clock.now()
     publication.fromView(view, this.#client.version, slot.entry.topic, this.#client.clientId, hlc.next(this.#nowMs))
     if (view.topicStart === view.topicEnd) publication.setTopicBytes(slot.bytes)
@@ -61,7 +61,7 @@ export class PacketLoader {
   #customize(plugin: UserPropertiesPlugin): void {
     const { tenant, clientId, session } = this.#client
     const publisher = { tenant, clientId, user: session.identity!.user }
-    const properties = customizedProperties(plugin, this.#services.clock, publisher, publication)
+    const properties = customizedProperties(plugin, this.#deps.clock, publisher, publication)
     if (properties !== null) publication.fromMessage({ ...publication.message(), properties })
   }
 }

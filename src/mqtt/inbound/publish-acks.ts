@@ -1,19 +1,19 @@
 import { IdSet } from '../../base/collections/id-set.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { MessageRefused, QueueFull } from '../../domain/refusals.ts'
+import { reaches } from '../../domain/thresholds.ts'
 import { LINGER_MS } from '../../kv/client/client.ts'
-import { MessageRefused, QueueFull } from '../../model/refusals.ts'
-import { reaches } from '../../model/thresholds.ts'
 import { encodeWithin, type FrameReader, PACKET, REASON } from '../codec/index.ts'
 import type { BackpressureControl } from '../connection/backpressure.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { ReadControl, RequestLimit } from '../connection/read-control.ts'
 import type { WriteBuffer } from '../connection/write-buffer.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { MemoryAccount } from '../memory/account.ts'
 import { PUBLISH_BYTES, pendingContentBytes } from '../memory/input-memory.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
 import type { Published } from '../routing/publish-completion.ts'
 import { Wait } from '../routing/waiting/wait.ts'
-import type { Services } from '../services.ts'
 import { AckOrder } from '../session/ack-order.ts'
 import { boundedReason, publishReason } from '../session/reason-strings.ts'
 import { view } from './packet-loader.ts'
@@ -47,7 +47,7 @@ const CLOSE_DELAYS_MAX = 10
 const BURST_WAIT_MS = 1_000
 const BURST_GAP_MS = 1_000
 
-export type AckServices = Services<'clock' | 'counters' | 'events' | 'inbox' | 'limits' | 'router'> & {
+export type AckDependencies = Dependencies<'clock' | 'counters' | 'events' | 'inbox' | 'limits' | 'router'> & {
   clientEvents: Pick<ClientEvents, 'published'>
 }
 
@@ -84,7 +84,7 @@ export class PublishAcks {
   waiting: { readonly isEmpty: boolean; readsPaused(): void } | null = null
   readonly #client: Publisher
   readonly #link: AckLink
-  readonly #services: AckServices
+  readonly #deps: AckDependencies
   readonly #acks: AckOrder
   /** Packet ids of a clean session's QoS 2 publishes, from PUBLISH until PUBREL. */
   readonly #received = new IdSet()
@@ -113,13 +113,13 @@ export class PublishAcks {
   #burstPosition = 0
   #endBurstWaits: (() => void)[] | null = null
 
-  constructor(client: Publisher, link: AckLink, services: AckServices) {
+  constructor(client: Publisher, link: AckLink, deps: AckDependencies) {
     this.#client = client
     this.#link = link
-    this.#services = services
+    this.#deps = deps
     this.#acks = new AckOrder((type, packetId, reason) => this.#writeAck(type, packetId, reason))
     const agreement = client.session.agreement!
-    this.#inFlightMax = agreement.version === 5 ? agreement.receiveMaximum : this.#services.limits.inFlight3Max
+    this.#inFlightMax = agreement.version === 5 ? agreement.receiveMaximum : this.#deps.limits.inFlight3Max
   }
 
   /** True while reads are paused at the in-flight limits. */
@@ -130,7 +130,7 @@ export class PublishAcks {
   /** A client that ignores its Receive Maximum is read further while its publishes wait, to reach its pings. */
   get #countMax(): number {
     return this.waiting?.isEmpty === false
-      ? Math.max(this.#inFlightMax, this.#services.limits.inFlight3Max)
+      ? Math.max(this.#inFlightMax, this.#deps.limits.inFlight3Max)
       : this.#inFlightMax
   }
 
@@ -151,7 +151,7 @@ export class PublishAcks {
   settled(timeoutMs: number): Promise<void> | null {
     if (this.#pendingPublishes === 0) return null
     return new Promise((resolve) => {
-      const cancel = this.#services.clock.after(timeoutMs, resolve)
+      const cancel = this.#deps.clock.after(timeoutMs, resolve)
       this.#onSettled = () => {
         cancel()
         resolve()
@@ -173,8 +173,8 @@ export class PublishAcks {
    * backlog, so that accepted publishes finish before they time out.
    */
   #pendingBytesMax(): number {
-    const { inFlightBytesMax } = this.#services.limits
-    const isBacklogged = this.#services.counters.pendingPublishBytes > inFlightBytesMax * NODE_BACKLOG_FACTOR
+    const { inFlightBytesMax } = this.#deps.limits
+    const isBacklogged = this.#deps.counters.pendingPublishBytes > inFlightBytesMax * NODE_BACKLOG_FACTOR
     return isBacklogged ? inFlightBytesMax / 16 : inFlightBytesMax
   }
 
@@ -212,7 +212,7 @@ export class PublishAcks {
   awaitBurst(position: number): Wait | null {
     if (!this.waitsForBurst(position)) return null
     return new Wait('burst', (resume) => {
-      const cancel = this.#services.clock.after(BURST_WAIT_MS, () => this.#continueBurst())
+      const cancel = this.#deps.clock.after(BURST_WAIT_MS, () => this.#continueBurst())
       this.#endBurstWaits = (this.#endBurstWaits ?? []).concat(cancel, resume)
     })
   }
@@ -256,7 +256,7 @@ export class PublishAcks {
    * because a program that uses many connections one at a time would wait in vain.
    */
   mayLinger(): boolean {
-    const { counters } = this.#services
+    const { counters } = this.#deps
     const nowMs = this.#client.session.lastInputAtMs
     if (this.#pendingPublishes > 0 || nowMs - this.#settledMs < SPORADIC_MS) return false
     if (counters.pendingPublishBytes > 0) counters.overlapMs = nowMs
@@ -273,12 +273,12 @@ export class PublishAcks {
     const { session, traffic } = this.#client
     const readAtMs = session.lastInputAtMs
     if (this.#pendingPublishes === 0 && Math.abs(readAtMs - this.#settledMs) >= BURST_GAP_MS) {
-      this.#isBurstNew = this.#services.inbox.acceptsQueueUpkeep === true
+      this.#isBurstNew = this.#deps.inbox.acceptsQueueUpkeep === true
       this.#burstPosition = this.nextPosition - 1
     }
     this.#pendingPublishes++
     this.#pendingBytes += bytes
-    this.#services.counters.pendingPublishBytes += bytes
+    this.#deps.counters.pendingPublishBytes += bytes
     const contentBytes = pendingContentBytes(topic.length + bytes + propertyBytes)
     this.#chargedBytes += PUBLISH_BYTES + contentBytes
     this.#link.memory.charge(PUBLISH_BYTES, contentBytes)
@@ -287,8 +287,8 @@ export class PublishAcks {
       this.#link.memory.charge(-PUBLISH_BYTES, -contentBytes)
       this.#pendingPublishes--
       this.#pendingBytes -= bytes
-      this.#services.counters.pendingPublishBytes -= bytes
-      this.#settledMs = this.#services.clock.monotonic()
+      this.#deps.counters.pendingPublishBytes -= bytes
+      this.#settledMs = this.#deps.clock.monotonic()
       traffic.acknowledged((this.#settledMs - readAtMs) / 1_000)
       let reason = error === null ? (matched === 0 ? REASON.NO_MATCHING_SUBSCRIBERS : 0) : reasonOf(error)
       const isRefused = error instanceof MessageRefused
@@ -299,8 +299,8 @@ export class PublishAcks {
       if (reason >= 0x80 && !isRefused) this.#blockLater(packetId, topic, ticket, error!)
       if (error !== null && (isRefused || error instanceof QueueFull || this.#hasStoringPrefix(topic)))
         this.explain(packetId, error)
-      if (error !== null || this.#services.events.messages) {
-        this.#services.clientEvents.published(this.#client, { topic, qos, bytes }, error, matched)
+      if (error !== null || this.#deps.events.messages) {
+        this.#deps.clientEvents.published(this.#client, { topic, qos, bytes }, error, matched)
       }
       this.#acks.settle(ticket, reason)
       if (this.#isBurstNew) this.#continueBurst()
@@ -321,7 +321,7 @@ export class PublishAcks {
 
   /** Every failure of a publish to a topic such as `$delayed/...` gets a reason string, whichever step failed. */
   #hasStoringPrefix(topic: string): boolean {
-    return this.#services.router.topics.activePrefix(this.#client.tenant, topic)?.kind === 'storing'
+    return this.#deps.router.topics.activePrefix(this.#client.tenant, topic)?.kind === 'storing'
   }
 
   /** Adds a reason string to a publish's negative acknowledgement, if the client accepts one [MQTT-3.1.2-29]. */
@@ -361,7 +361,7 @@ export class PublishAcks {
 
   #releaseStored(packetId: number): void {
     this.#link.requestBegan(1)
-    this.#services.inbox.release(this.#client.owner!, packetId).then(
+    this.#deps.inbox.release(this.#client.owner!, packetId).then(
       (known) => {
         if (this.#client.session.state === 'open') this.#writePubcomp(packetId, known)
         this.#link.requestEnded(1)
@@ -404,7 +404,7 @@ export class PublishAcks {
 
   #closeLater(error: QueueFull, delays = 1): void {
     this.#isClosing = true
-    this.#services.clock.after(CLOSE_DELAY_MS, () => {
+    this.#deps.clock.after(CLOSE_DELAY_MS, () => {
       if (this.#client.inFlight > 0 && delays < CLOSE_DELAYS_MAX) this.#closeLater(error, delays + 1)
       else void this.#client.disconnect(error.reasonCode, error.message)
     })
@@ -420,14 +420,14 @@ export class PublishAcks {
     if (client.version === 5) return this.#ensureRefusals().inherit(packetIds)
     // Delete the stored packet ids of publishes that were refused over MQTT 5. The client has resumed its session with
     // MQTT 3.x, which cannot refuse a publish, so the ids are of no use.
-    const store = refusalStore(this.#services.inbox, client.owner!)
+    const store = refusalStore(this.#deps.inbox, client.owner!)
     for (const packetId of packetIds) store.remove(packetId).catch((error: unknown) => client.closeOnError(error))
   }
 
   #ensureRefusals(): RefusedPublishes {
     if (this.refusals !== null) return this.refusals
     const { version, persistent, owner } = this.#client
-    const store = version === 5 && persistent ? refusalStore(this.#services.inbox, owner!) : null
+    const store = version === 5 && persistent ? refusalStore(this.#deps.inbox, owner!) : null
     this.refusals = new RefusedPublishes(store, this.#inFlightMax)
     return this.refusals
   }
@@ -453,13 +453,13 @@ export class PublishAcks {
  * Returns a completion callback that only reports a publish's outcome to event listeners, without sending an
  * acknowledgement. The callback does nothing unless per-message events are enabled.
  */
-export function reportOnly(services: AckServices, client: Client, topic: string, bytes: number, qos = 0): Published {
-  return services.events.messages ? reporter(services, client, { topic, qos, bytes }) : ignore
+export function reportOnly(deps: AckDependencies, client: Client, topic: string, bytes: number, qos = 0): Published {
+  return deps.events.messages ? reporter(deps, client, { topic, qos, bytes }) : ignore
 }
 
 /** This is a separate function, so that {@link reportOnly} allocates no closure context while events are off. */
 function reporter(
-  { clientEvents }: AckServices,
+  { clientEvents }: AckDependencies,
   client: Client,
   sent: { topic: string; qos: number; bytes: number },
 ): Published {

@@ -2,23 +2,23 @@
  * Hot path: consecutive QoS 0 packets for the same subscribers are batched as a "run" and forwarded as one byte range,
  * without allocating. That lowers the cost per message from 0.19 to 0.07 µs (bench: `pairs`, `fan-out`).
  */
-import { crossed, thresholds } from '../../model/thresholds.ts'
+import { crossed, thresholds } from '../../domain/thresholds.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
+import type { Dependencies } from '../dependencies.ts'
 import { isShared } from '../memory/kept-messages.ts'
 import { mayFanOut, sendQos0 } from '../routing/clean/deliver.ts'
 import type { Fanout } from '../routing/lookup/fanout.ts'
 import type { TopicSlot } from '../routing/lookup/topic-cache.ts'
 import type { Publication, PublicationSource } from '../routing/publication.ts'
-import type { Services } from '../services.ts'
 import { type PacketLoader, view } from './packet-loader.ts'
 
-type RunServices = Services<'clock' | 'hlc' | 'router' | 'userProperties'>
+type RunDependencies = Dependencies<'clock' | 'hlc' | 'router' | 'userProperties'>
 
 /** One client's current run, which occupies the bytes [start, end) of one buffer. */
 export class Qos0Run implements PublicationSource {
   readonly #client: ClientInfo
   readonly #loader: PacketLoader
-  readonly #services: RunServices
+  readonly #deps: RunDependencies
   /** The subscribers of the current run, or null if there is no run. */
   #fanout: Fanout | null = null
   #slot: TopicSlot | null = null
@@ -27,15 +27,15 @@ export class Qos0Run implements PublicationSource {
   #end = 0
   #count = 0
 
-  constructor(client: ClientInfo, loader: PacketLoader, services: RunServices) {
+  constructor(client: ClientInfo, loader: PacketLoader, deps: RunDependencies) {
     this.#client = client
     this.#loader = loader
-    this.#services = services
+    this.#deps = deps
   }
 
   /** Adds the current packet to the run, or starts a new run. Returns false if it cannot be forwarded unchanged. */
   add(slot: TopicSlot, fanout: Fanout): boolean {
-    if (fanout.special.length > 0 || fanout.watch.messages || this.#services.userProperties) return false
+    if (fanout.special.length > 0 || fanout.watch.messages || this.#deps.userProperties) return false
     const otherVersion = this.#client.version === 5 ? fanout.plain3 : fanout.plain5
     const size = view.end - view.frameStart
     if (otherVersion.length > 0 || view.topicAlias !== 0 || size > fanout.packetBytesMax || isShared(size)) return false
@@ -56,7 +56,7 @@ export class Qos0Run implements PublicationSource {
     }
     this.#end = view.end
     this.#count++
-    this.#services.router.observeShortcut(this.#client.tenant, slot.entry.topic, this)
+    this.#deps.router.observeShortcut(this.#client.tenant, slot.entry.topic, this)
     return true
   }
 
@@ -71,7 +71,7 @@ export class Qos0Run implements PublicationSource {
     if (fanout === null) return
     this.#fanout = null
     const { clientId, version, traffic } = this.#client
-    const { hlc, clock } = this.#services
+    const { hlc, clock } = this.#deps
     const { topic } = this.#slot!.entry
     const subscribers = version === 5 ? fanout.plain5 : fanout.plain3
     const buffer = this.#buffer!

@@ -1,9 +1,9 @@
+import { isUndelivered, MessageRefused } from '../../domain/refusals.ts'
 import type { PublishDigests, PublishNumber, SessionHandle } from '../../inbox/index.ts'
-import { isUndelivered, MessageRefused } from '../../model/refusals.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { DedupKey, Published } from '../routing/publish-completion.ts'
 import { Wait } from '../routing/waiting/wait.ts'
-import type { Services } from '../services.ts'
 import { digestsOf } from './digest.ts'
 import type { HeldPublish } from './packet-loader.ts'
 
@@ -19,7 +19,7 @@ export { digestOf } from './digest.ts'
  */
 export class Qos2Inbound {
   readonly client: ClientInfo
-  readonly inbox: Services<'inbox'>['inbox']
+  readonly inbox: Dependencies<'inbox'>['inbox']
   /** The digests of the failed publishes that keep their numbers, by packet id, until their negative PUBREC is sent. */
   readonly failed = new Map<number, PublishDigests>()
   /** The numbers of the publishes that were routed and await their PUBREL, by packet id. */
@@ -27,7 +27,7 @@ export class Qos2Inbound {
   /** The latest request for a number. Requests end in their order. */
   lastRequest: Promise<void> = Promise.resolve()
 
-  constructor(client: ClientInfo, { inbox }: Services<'inbox'>) {
+  constructor(client: ClientInfo, { inbox }: Dependencies<'inbox'>) {
     this.client = client
     this.inbox = inbox
   }

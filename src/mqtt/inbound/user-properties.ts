@@ -1,6 +1,6 @@
 import { civilNow } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import type { Message } from '../../model/message.ts'
+import type { Message } from '../../domain/message.ts'
 import type { AwayClient, UserPropertiesPlugin } from '../../plugin/index.ts'
 import { decodeForwarded, encodeForwarded } from '../codec/index.ts'
 

@@ -5,7 +5,7 @@ import { type Applicant, type ArrivingClient, BUSY, type Claim, type LaneKey, ty
 import { REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { ReadControl } from '../connection/read-control.ts'
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { Input } from '../session/effects.ts'
 
 /**
@@ -28,7 +28,7 @@ const TOO_FAST = {
   reason: 'The tenant has exceeded its connection rate limit',
 } as const
 
-export type ArrivalServices = Services<'admission' | 'auth' | 'clock' | 'scheduler'>
+export type ArrivalDependencies = Dependencies<'admission' | 'auth' | 'clock' | 'scheduler'>
 
 /** The client whose arrival is tracked. */
 export interface Arriving extends Client, ArrivingClient {
@@ -56,16 +56,16 @@ export class Arrival implements Applicant {
   diagnosis: LoginDiagnosis | undefined
   readonly #client: Arriving
   readonly #reads: ArrivalReads
-  readonly #services: ArrivalServices
+  readonly #deps: ArrivalDependencies
   #ticket: Ticket | null
   #username: string | null = null
   #proceed: (() => void) | null = null
 
   /** @param ticket set if the listener has already had the connection admitted */
-  constructor(client: Arriving, reads: ArrivalReads, services: ArrivalServices, ticket: Ticket | null) {
+  constructor(client: Arriving, reads: ArrivalReads, deps: ArrivalDependencies, ticket: Ticket | null) {
     this.#client = client
     this.#reads = reads
-    this.#services = services
+    this.#deps = deps
     this.#ticket = ticket
   }
 
@@ -79,7 +79,7 @@ export class Arrival implements Applicant {
 
   /** Calls `proceed` when the client may be authenticated. Call it when the CONNECT has arrived. */
   beforeLogin(username: string | null, proceed: () => void): void {
-    const { admission } = this.#services
+    const { admission } = this.#deps
     const { type, listener, remoteAddress } = this.#client.socket
     this.#username = username
     let next = proceed
@@ -93,12 +93,12 @@ export class Arrival implements Applicant {
   /** Reports that the client's credentials were refused. */
   loginFailed(): void {
     const { listener, remoteAddress } = this.#client.socket
-    this.#services.admission.lanes.failed(listener, this.#naming(this.#username), remoteAddress)
+    this.#deps.admission.lanes.failed(listener, this.#naming(this.#username), remoteAddress)
   }
 
   /** Follows a login that has no immediate result, while reads are paused. Returns the function to call when it has one. */
   duringLogin(wait: LoginWait): () => void {
-    const { admission, clock } = this.#services
+    const { admission, clock } = this.#deps
     const startedMs = clock.monotonic()
     wait.onBegin(() => {
       if (this.#client.session.state === 'closed') return
@@ -117,7 +117,7 @@ export class Arrival implements Applicant {
 
   /** Calls `proceed` when the authenticated client's session may be opened, or refuses the client. */
   afterLogin(username: string | null, proceed: () => void): void {
-    const { admission, clock, scheduler } = this.#services
+    const { admission, clock, scheduler } = this.#deps
     const client = this.#client
     const { tenant } = client
     const lane = admission.lanes.accepted(client.socket.listener, tenant)
@@ -151,14 +151,14 @@ export class Arrival implements Applicant {
 
   /** Reports that the client has its CONNACK. */
   opened(): void {
-    this.#services.admission.opened(this.#ticket!, this.#client)
+    this.#deps.admission.opened(this.#ticket!, this.#client)
   }
 
   /** Gives up the connection's place, whether it waits or was admitted. */
   end(): void {
     const ticket = this.#ticket
     this.#ticket = null
-    if (ticket !== null) this.#services.admission.end(ticket)
+    if (ticket !== null) this.#deps.admission.end(ticket)
   }
 
   onAdmitted(waitedMs: number): boolean {
@@ -181,18 +181,18 @@ export class Arrival implements Applicant {
 
   /** Returns the user name if it can name a tenant, and otherwise null, which stands for the default tenant. */
   #naming(username: string | null): string | null {
-    return this.#services.auth.tenantFromUser === false ? null : username
+    return this.#deps.auth.tenantFromUser === false ? null : username
   }
 
   #unlessClosed(proceed: () => void): void {
     this.#wait(proceed)
-    this.#services.clock.after(CLOSE_WAIT_MS, () => {
+    this.#deps.clock.after(CLOSE_WAIT_MS, () => {
       if (this.#client.session.state !== 'closed') this.onAdmitted(CLOSE_WAIT_MS)
     })
   }
 
   #enter(lane: LaneKey, proceed: () => void): void {
-    this.#ticket = this.#services.admission.enter(this, lane, this.#reads.readBytes)
+    this.#ticket = this.#deps.admission.enter(this, lane, this.#reads.readBytes)
     if (this.#ticket.phase === 'waiting') this.#wait(proceed)
     else proceed()
   }

@@ -1,15 +1,15 @@
 import { isUtf8 } from 'node:buffer'
 import { BrokerError } from '../../base/errors.ts'
+import type { InboxId, TenantId } from '../../domain/ids.ts'
+import { type Message, NO_EXPIRY } from '../../domain/message.ts'
 import type { Attached, AttachRequest, InboxKey, InboxSubscription, Will } from '../../inbox/index.ts'
-import type { InboxId, TenantId } from '../../model/ids.ts'
-import { type Message, NO_EXPIRY } from '../../model/message.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import { sameStoredSettings } from '../../tenant/index.ts'
 import type { ClaimedConnection } from '../client-registry/index.ts'
 import { type Connect, REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
+import type { Dependencies } from '../dependencies.ts'
 import { refusedPacketIds } from '../inbound/refusal-store.ts'
-import type { Services } from '../services.ts'
 import type { Attachment, Refusal } from '../session/effects.ts'
 import type { Agreement } from '../session/negotiate.ts'
 import { deniedShares, reportDenied } from '../subscriptions/acl-checks.ts'
@@ -37,7 +37,7 @@ export interface AttachOutcome extends Attachment {
   willPending?: boolean
 }
 
-export type AttachServices = Services<
+export type AttachDependencies = Dependencies<
   | 'auth'
   | 'balancer'
   | 'checkAdmission'
@@ -131,37 +131,37 @@ const SETTINGS_UNKNOWN: Refusal = {
  * resumed, or deleted by Clean Start.
  */
 export async function attach(
-  services: AttachServices,
+  deps: AttachDependencies,
   client: AttachingClient,
   agreement: Agreement,
   packet: Connect,
 ): Promise<AttachOutcome | Refusal> {
   try {
-    const earlySettings = services.exclusions.isBehind ? services.settings.of(client.tenant) : null
-    const denial = await checkRedirectAndWill(services, client, agreement, packet)
+    const earlySettings = deps.exclusions.isBehind ? deps.settings.of(client.tenant) : null
+    const denial = await checkRedirectAndWill(deps, client, agreement, packet)
     const dropsWill = denial === WILL_DENIED && client.session.identity!.permissions.dropsDeniedWill === true
     if (denial !== null && !dropsWill) return denial
     if (dropsWill) {
       const { topic, qos } = packet.will!
-      services.events.report('publish.denied', client.tenant, agreement.clientId, REASON.NOT_AUTHORIZED, { topic, qos })
+      deps.events.report('publish.denied', client.tenant, agreement.clientId, REASON.NOT_AUTHORIZED, { topic, qos })
     }
     const connect = dropsWill ? { ...packet, will: null } : packet
     const key = { tenant: client.tenant, inbox: agreement.clientId as InboxId }
     // First wait until the range that stores the session is reachable. A node that is cut off from the cluster then
     // refuses the client after one timeout, instead of one per step.
-    const hasPresence = needsPresence(services, client.tenant, client.session.settings!, agreement.clientId)
+    const hasPresence = needsPresence(deps, client.tenant, client.session.settings!, agreement.clientId)
     const isStored = hasPresence || needsStoredSession(agreement, connect)
-    if (isStored) await services.inbox.ready(key, READY_MS)
+    if (isStored) await deps.inbox.ready(key, READY_MS)
     if (earlySettings !== null && (isStored || (earlySettings.forceTransient && !agreement.cleanStart))) {
       // The limits and the expiry that were negotiated would replace those of the stored session.
-      await services.exclusions.catchUp(SETTINGS_MS)
-      if (services.exclusions.lacksMetadata || !sameStoredSettings(earlySettings, services.settings.of(client.tenant)))
+      await deps.exclusions.catchUp(SETTINGS_MS)
+      if (deps.exclusions.lacksMetadata || !sameStoredSettings(earlySettings, deps.settings.of(client.tenant)))
         return SETTINGS_UNKNOWN
     }
     // Access is decided before the takeover, so that a refused client does not disconnect the owner.
     const { identity, settings } = client.session
     const { cleanStart } = agreement
-    const rights = new SessionAccess(services, {
+    const rights = new SessionAccess(deps, {
       key,
       identity: identity!,
       cleanStart,
@@ -170,28 +170,28 @@ export async function attach(
     // No session can reserve an id that the broker has just assigned.
     const access = agreement.assigned && cleanStart ? 'own' : await rights.decide()
     if (isRefusal(access)) return access
-    const limited = mayExceedLimits(client) && (await checkLimits(services, client))
+    const limited = mayExceedLimits(client) && (await checkLimits(deps, client))
     if (typeof limited === 'object') return limited
     const isTakeover = limited
     if (client.session.state === 'closed') return CLIENT_LEFT
     // There is no await between checking the connection quota and registering the client, so concurrent CONNECTs cannot
     // exceed the quota.
-    const refusal = services.checkAdmission(client.tenant, agreement.clientId, isTakeover)
+    const refusal = deps.checkAdmission(client.tenant, agreement.clientId, isTakeover)
     if (refusal !== null) return refusal
-    const older = services.localClients.claim(client.tenant, agreement.clientId, client)
+    const older = deps.localClients.claim(client.tenant, agreement.clientId, client)
     if (older !== null) await older
     // The other nodes must count this connection before the old one closes, or a new client could take its place.
-    else if (isTakeover) services.table.quotas.flush()
-    const startedMs = services.clock.monotonic()
-    if (!(await isLatest(services, client, agreement.clientId))) return TAKEN_OVER
-    return await attachSession(services, client, { agreement, connect, hasPresence, startedMs, rights, access })
+    else if (isTakeover) deps.table.quotas.flush()
+    const startedMs = deps.clock.monotonic()
+    if (!(await isLatest(deps, client, agreement.clientId))) return TAKEN_OVER
+    return await attachSession(deps, client, { agreement, connect, hasPresence, startedMs, rights, access })
   } catch (error) {
     // These CONNECT failures are the client's fault and are not logged, because a client could fill the log by
     // reconnecting.
     const isInvalid = error instanceof BrokerError && error.code === 'INVALID_ARGUMENT'
     if (isInvalid && agreement.clientId.startsWith('\u0001')) return RESERVED_CLIENT_ID
     if (error instanceof BrokerError && error.code === 'CANCELLED') return CLIENT_LEFT
-    services.log.warn(
+    deps.log.warn(
       { err: error, tenant: client.tenant, clientId: agreement.clientId },
       'Client refused: its session could not be opened',
     )
@@ -203,19 +203,19 @@ export async function attach(
  * Waits until any older connection with this client id is closed, on any node. Returns false if a newer connection
  * exists.
  */
-async function isLatest(services: AttachServices, client: AttachingClient, clientId: string): Promise<boolean> {
+async function isLatest(deps: AttachDependencies, client: AttachingClient, clientId: string): Promise<boolean> {
   if (client.session.state === 'closed') return true
-  return services.clients.claim(client.tenant, clientId, client, services.hlc.next(services.clock.now()))
+  return deps.clients.claim(client.tenant, clientId, client, deps.hlc.next(deps.clock.now()))
 }
 
 async function checkRedirectAndWill(
-  services: AttachServices,
+  deps: AttachDependencies,
   client: AttachingClient,
   agreement: Agreement,
   connect: Connect,
 ): Promise<Refusal | null> {
   const { tenant } = client
-  const redirect = services.balancer.redirect({
+  const redirect = deps.balancer.redirect({
     protocol: agreement.version,
     tenant,
     clientId: agreement.clientId,
@@ -228,10 +228,10 @@ async function checkRedirectAndWill(
   }
   const { will } = connect
   if (will === null) return null
-  if (!services.router.topics.fitsLimits(tenant, will.topic, Buffer.byteLength(will.topic))) {
+  if (!deps.router.topics.fitsLimits(tenant, will.topic, Buffer.byteLength(will.topic))) {
     return { reasonCode: REASON.TOPIC_NAME_INVALID, reason: 'The will topic is too long or has too many levels' }
   }
-  const prefix = services.router.topics.activePrefix(tenant, will.topic)
+  const prefix = deps.router.topics.activePrefix(tenant, will.topic)
   if (prefix?.kind === 'storing') {
     const reason = `The will topic must not begin with ${prefix.name}: use the Will Delay Interval`
     return { reasonCode: REASON.TOPIC_NAME_INVALID, reason }
@@ -267,19 +267,17 @@ interface Attempt {
  * this CONNECT began waiting for other nodes. The time that has passed since then is deducted from the timeouts.
  */
 async function attachSession(
-  services: AttachServices,
+  deps: AttachDependencies,
   client: AttachingClient,
   attempt: Attempt,
 ): Promise<AttachOutcome | Refusal> {
   const { agreement, connect, hasPresence, startedMs } = attempt
   const key = { tenant: client.tenant, inbox: agreement.clientId as InboxId }
   const { identity, settings } = client.session
-  if (!agreement.cleanStart && services.deferredCleanStarts.isPending(key))
-    await services.deferredCleanStarts.complete(key)
-  const needed =
-    hasPresence || needsStoredSession(agreement, connect) || (await hasSessionOrWill(services, key, attempt))
+  if (!agreement.cleanStart && deps.deferredCleanStarts.isPending(key)) await deps.deferredCleanStarts.complete(key)
+  const needed = hasPresence || needsStoredSession(agreement, connect) || (await hasSessionOrWill(deps, key, attempt))
   const discards = needed && attempt.access === 'replace'
-  const access = discards ? await confirmAccess(services, key, attempt) : attempt.access
+  const access = discards ? await confirmAccess(deps, key, attempt) : attempt.access
   if (isRefusal(access)) return access
   const cleanStart = agreement.cleanStart || access === 'replace'
   if (client.session.state === 'closed') return CLIENT_LEFT
@@ -287,20 +285,20 @@ async function attachSession(
   const { persistentSessions, persistentSessionBytes } = client.quota.totals
   const isFull =
     agreement.expirySeconds > 0 && !(persistentSessions.hasCapacity() && persistentSessionBytes.hasCapacity())
-  if (isFull && (await services.inbox.head(key, HEAD_MS)) === null) {
+  if (isFull && (await deps.inbox.head(key, HEAD_MS)) === null) {
     if (!persistentSessions.fits() || !persistentSessionBytes.fits()) return TOO_MANY
   }
   const request: AttachRequest = {
     tenant: key.tenant,
     inbox: key.inbox,
-    connection: services.nextConnectionId(),
-    node: services.node,
+    connection: deps.nextConnectionId(),
+    node: deps.node,
     cleanStart,
     expirySeconds: agreement.expirySeconds,
-    will: connect.will === null ? null : toWill(services, client, agreement, connect.will),
+    will: connect.will === null ? null : toWill(deps, client, agreement, connect.will),
     client: { user: identity!.user, address: client.socket.remoteAddress, protocol: agreement.version },
     ownsClientId: identity!.ownsClientId === true,
-    limits: sessionLimitsOf(services, client, services.router.limits.knownUpToMs(key.tenant)),
+    limits: sessionLimitsOf(deps, client, deps.router.limits.knownUpToMs(key.tenant)),
     suspend: (isSuspended) => client.suspend(isSuspended),
     // Called if this node's right to serve the session (its lease) expires. The client should then reconnect, to this
     // node or another.
@@ -317,21 +315,21 @@ async function attachSession(
   persistentSessions.claim(claimed)
   const closed = new AbortController()
   client.abortOnClose(closed)
-  const waitedMs = services.clock.monotonic() - startedMs
-  const attached: Attached = await services.inbox.attach({ left: closed.signal, waitedMs, ...request })
+  const waitedMs = deps.clock.monotonic() - startedMs
+  const attached: Attached = await deps.inbox.attach({ left: closed.signal, waitedMs, ...request })
   client.abortOnClose(null)
   if (attached.sessionPresent || attached.ended !== null) persistentSessions.claim(-claimed)
   if (attached.ended !== null) {
     const detail = { reason: 'clean-start', subscriptions: attached.ended.subscriptions.length } as const
-    services.events.report('session.stopped', key.tenant, key.inbox, 0, detail)
-    void services.routes.removeEnded(key, attached.ended.incarnation, attached.ended.subscriptions)
+    deps.events.report('session.stopped', key.tenant, key.inbox, 0, detail)
+    void deps.routes.removeEnded(key, attached.ended.incarnation, attached.ended.subscriptions)
   }
   // The response to a repeated attach no longer knows the previous user.
   const isInherited = attached.isInherited === true || (attached.sessionPresent && attempt.rights.isForeign)
   const isNewToUser = isInherited && settings!.sessionOwner === 'user'
   // A client that gets Session Present 0 may reuse any packet id.
   if (isNewToUser)
-    await Promise.all(attached.received.map(({ packetId }) => services.inbox.release(attached.owner, packetId)))
+    await Promise.all(attached.received.map(({ packetId }) => deps.inbox.release(attached.owner, packetId)))
   return {
     owner: attached.owner,
     persistent: agreement.expirySeconds > 0 || attached.sessionPresent,
@@ -340,13 +338,13 @@ async function attachSession(
     refusedPacketIds: isNewToUser ? [] : refusedPacketIds(attached),
     hasPresence,
     willPending: attached.willPending === true,
-    subscriptions: await keepAllowed(services, client, attached, access),
+    subscriptions: await keepAllowed(deps, client, attached, access),
   }
 }
 
 /** Decides again before a session is discarded, because it may have received messages during the takeover. */
 async function confirmAccess(
-  { inbox, log }: AttachServices,
+  { inbox, log }: AttachDependencies,
   key: InboxKey,
   { rights, agreement: { cleanStart } }: Attempt,
 ): Promise<Access | Refusal> {
@@ -366,7 +364,7 @@ async function confirmAccess(
  * has created the session since `access` was decided, none of its subscriptions is allowed.
  */
 async function keepAllowed(
-  services: AttachServices,
+  deps: AttachDependencies,
   client: AttachingClient,
   { owner, subscriptions, isInherited }: Attached,
   access: Access,
@@ -375,15 +373,15 @@ async function keepAllowed(
   const denied = isUnchecked ? subscriptions : deniedShares(client.session.identity!.permissions, subscriptions)
   if (denied.length === 0) return subscriptions
   const filters = denied.map(({ filter }) => filter)
-  reportDenied(services.events, { tenant: owner.tenant, clientId: owner.inbox }, denied)
-  await services.inbox.unsubscribe(owner, filters)
-  void services.routes.remove(owner, owner.incarnation, denied)
+  reportDenied(deps.events, { tenant: owner.tenant, clientId: owner.inbox }, denied)
+  await deps.inbox.unsubscribe(owner, filters)
+  void deps.routes.remove(owner, owner.incarnation, denied)
   return subscriptions.filter(({ filter }) => !filters.includes(filter))
 }
 
 /** Whether a connection of this client must be recorded as online. */
 export function needsPresence(
-  { inbox, presenceClients }: Services<'inbox' | 'presenceClients'>,
+  { inbox, presenceClients }: Dependencies<'inbox' | 'presenceClients'>,
   tenant: TenantId,
   settings: TenantSettings,
   clientId: string,
@@ -402,7 +400,7 @@ function needsStoredSession({ expirySeconds }: Agreement, { will }: Connect): bo
  * session that it has asked to resume.
  */
 async function hasSessionOrWill(
-  { inbox, clock, deferredCleanStarts }: AttachServices,
+  { inbox, clock, deferredCleanStarts }: AttachDependencies,
   key: InboxKey,
   { agreement: { cleanStart }, startedMs, rights }: Attempt,
 ): Promise<boolean> {
@@ -424,7 +422,7 @@ async function hasSessionOrWill(
 }
 
 function toWill(
-  services: AttachServices,
+  deps: AttachDependencies,
   client: AttachingClient,
   agreement: Agreement,
   will: NonNullable<Connect['will']>,
@@ -436,10 +434,10 @@ function toWill(
     retain: will.retain,
     properties: will.rawProperties,
     expirySeconds: will.properties.messageExpiryInterval ?? NO_EXPIRY,
-    timestamp: services.hlc.next(services.clock.now()),
+    timestamp: deps.hlc.next(deps.clock.now()),
     publisher: agreement.clientId,
   }
   const delaySeconds = will.properties.willDelayInterval ?? 0
-  const listener = services.auth.storedListener?.(client.socket.listener, client.session.identity!)
+  const listener = deps.auth.storedListener?.(client.socket.listener, client.session.identity!)
   return listener ? { message, delaySeconds, listener } : { message, delaySeconds }
 }

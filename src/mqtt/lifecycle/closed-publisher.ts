@@ -9,14 +9,14 @@
  */
 
 import { within } from '../../base/time/clock.ts'
-import type { InboxId } from '../../model/ids.ts'
+import type { InboxId } from '../../domain/ids.ts'
 import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { ClosedInput } from '../connection/closed-input.ts'
 import type { ReadControl } from '../connection/read-control.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { Inbound } from '../inbound/inbound.ts'
 import { ANNOUNCE_MS_MAX } from '../routing/waiting/client-id-holds.ts'
-import type { Services } from '../services.ts'
 import type { Initiator } from '../session/effects.ts'
 
 /**
@@ -37,7 +37,7 @@ const BLAMELESS: readonly number[] = [
 ]
 const EXPELLED: readonly number[] = [REASON.NOT_AUTHORIZED, REASON.BANNED, REASON.ADMINISTRATIVE_ACTION]
 
-type ClosedServices = Services<'clients' | 'clock' | 'inbox' | 'router'>
+type ClosedDependencies = Dependencies<'clients' | 'clock' | 'inbox' | 'router'>
 type Client = Pick<ClientInfo, 'tenant' | 'clientId' | 'session'>
 
 /**
@@ -54,7 +54,7 @@ export function inputAfter(close: { initiator: Initiator; reasonCode: number }):
 export class ClosedPublisher {
   /** Set if the session was released before they had finished. */
   finished: Promise<void> | null = null
-  readonly #services: ClosedServices
+  readonly #deps: ClosedDependencies
   readonly #client: Client
   readonly #inbound: Inbound
   readonly #input: ClosedInput
@@ -65,13 +65,13 @@ export class ClosedPublisher {
 
   /** @param routed resolves when they have left the client's queue, and is null if they have */
   constructor(
-    services: ClosedServices,
+    deps: ClosedDependencies,
     client: Client,
     inbound: Inbound,
     input: ClosedInput,
     routed: Promise<void> | null,
   ) {
-    this.#services = services
+    this.#deps = deps
     this.#client = client
     this.#inbound = inbound
     this.#input = input
@@ -95,7 +95,7 @@ export class ClosedPublisher {
   }
 
   async #routeOrHandOver(routed: Promise<void>, willDueInMs: number | null): Promise<void> {
-    const { clock, router } = this.#services
+    const { clock, router } = this.#deps
     const { tenant, clientId } = this.#client
     const { restRead } = this.#input
     const hasWill = willDueInMs !== null
@@ -124,7 +124,7 @@ export class ClosedPublisher {
    * must not wait for a rate, so the publishes that are not routed soon are lost with their connection.
    */
   async #cutShort(routed: Promise<void>): Promise<void> {
-    await within(this.#services.clock, ANNOUNCE_MS_MAX, routed)
+    await within(this.#deps.clock, ANNOUNCE_MS_MAX, routed)
     this.#inbound.link.dropInput()
     this.#inbound.discard()
     await this.finished
@@ -132,7 +132,7 @@ export class ClosedPublisher {
 
   /** @param isFollowedElsewhere true if another process may publish the client's next message */
   async #settle(isFollowedElsewhere: boolean): Promise<void> {
-    const { clock, clients } = this.#services
+    const { clock, clients } = this.#deps
     const settled = this.#inbound.settled(SETTLE_MS)
     if (settled !== null) await settled
     const stored = this.#inbound.storeRouted()
@@ -147,7 +147,7 @@ export class ClosedPublisher {
  * "online" message must not overtake "offline". While a will is being published, its other packets wait too.
  */
 export function followEarlier(
-  { router, inbox }: ClosedServices,
+  { router, inbox }: ClosedDependencies,
   client: Client,
   connection: ReadControl & { readonly takesPublishes: boolean },
   inbound: Inbound,

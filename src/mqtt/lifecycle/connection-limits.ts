@@ -1,11 +1,11 @@
 import { currentLimits } from '../../auth/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { Refusal } from '../session/effects.ts'
 import type { UserConnections } from './user-connections.ts'
 
-type LimitServices = Services<'table'> & { userConnections: UserConnections }
+type LimitDependencies = Dependencies<'table'> & { userConnections: UserConnections }
 
 /** Whether {@link checkLimits} is needed: the client's user has a limit, or its tenant is at one. */
 export function mayExceedLimits(client: Client): boolean {
@@ -18,7 +18,7 @@ export function mayExceedLimits(client: Client): boolean {
  * @returns a refusal, or whether such a connection was found
  */
 export async function checkLimits(
-  { table, userConnections }: LimitServices,
+  { table, userConnections }: LimitDependencies,
   client: Client,
 ): Promise<Refusal | boolean> {
   const identity = client.session.identity!

@@ -1,6 +1,6 @@
 import type { Slot, SlotList } from '../../base/collections/slot-list.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { SessionMemory } from './session-memory.ts'
 
 /** The part of a client's connection that the periodic sweep reads and checks. */
@@ -16,7 +16,7 @@ export interface SweptClient extends Pick<ClientInfo, 'traffic' | 'quota'> {
   onDeadline(): void
 }
 
-export type SweepServices = Services<'clock' | 'scheduler'>
+export type SweepDependencies = Dependencies<'clock' | 'scheduler'>
 
 /**
  * Checks the deadlines of all connections and adds up what each tenant's hold. It runs as background work,
@@ -25,7 +25,7 @@ export type SweepServices = Services<'clock' | 'scheduler'>
  * A check reads a dozen objects that are not in the CPU cache, so idle connections are skipped until their deadline.
  */
 export class ConnectionSweep {
-  readonly #services: SweepServices
+  readonly #deps: SweepDependencies
   readonly #rest: Iterator<Readonly<Slot<SweptClient>>>
   readonly #memory: SessionMemory
   readonly #beganMs: number
@@ -35,11 +35,11 @@ export class ConnectionSweep {
   /** @param atMs the time against which deadlines are checked */
   constructor(
     connections: Pick<SlotList<SweptClient>, 'slots' | 'size'>,
-    services: SweepServices,
+    deps: SweepDependencies,
     memory: SessionMemory,
-    atMs = services.clock.monotonic(),
+    atMs = deps.clock.monotonic(),
   ) {
-    this.#services = services
+    this.#deps = deps
     this.#rest = connections.slots()
     this.#left = connections.size
     this.#memory = memory
@@ -51,7 +51,7 @@ export class ConnectionSweep {
    * @param done called synchronously if no connections are left for later
    */
   run(done: () => void): void {
-    const { clock, scheduler } = this.#services
+    const { clock, scheduler } = this.#deps
     const untilMs = clock.monotonic() + scheduler.backgroundMs
     while (this.#left-- > 0) {
       const next = this.#rest.next()

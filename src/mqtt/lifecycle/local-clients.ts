@@ -1,6 +1,6 @@
 import { type Slot, SlotList } from '../../base/collections/slot-list.ts'
 import { SortedMap } from '../../base/collections/sorted-map.ts'
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 
 /** The part of a connection that the node's table of connected clients needs. */
 export interface LocalClient {

@@ -1,4 +1,4 @@
-import type { OfflineReason } from '../../model/presence.ts'
+import type { OfflineReason } from '../../domain/presence.ts'
 import { disconnectEventReason } from '../metrics/disconnect-reasons.ts'
 import type { Effect } from '../session/effects.ts'
 

@@ -2,7 +2,7 @@ import { withholdingRule } from '../../auth/index.ts'
 import { sortsAfter, TopKStrings } from '../../base/collections/top-k.ts'
 import { toCivil } from '../../base/time/civil-time.ts'
 import { sleep } from '../../base/time/clock.ts'
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type { ClientCertificate } from '../../plugin/contract.ts'
 import type {
   ClientSubscription,
@@ -11,9 +11,9 @@ import type {
 } from '../../rpc/generated/diagnostics.ts'
 import type * as proto from '../../rpc/generated/mqtt.ts'
 import { REASON } from '../codec/index.ts'
+import type { Dependencies } from '../dependencies.ts'
 import { type Busy, type BusyQuery, findBusy } from '../metrics/top-clients.ts'
 import { SAMPLE_MS } from '../service.ts'
-import type { Services } from '../services.ts'
 import type { AdminSubscription } from '../session/subscriptions.ts'
 import {
   pageOfSubscriptions,
@@ -57,11 +57,11 @@ const WITHHELD_MAX = 100
  */
 export class OpenSessions {
   readonly #clients: LocalClients<SessionDriver>
-  readonly #services: Services<'clock' | 'scheduler' | 'table' | 'traffic'>
+  readonly #deps: Dependencies<'clock' | 'scheduler' | 'table' | 'traffic'>
 
-  constructor(clients: LocalClients<SessionDriver>, services: Services<'clock' | 'scheduler' | 'table' | 'traffic'>) {
+  constructor(clients: LocalClients<SessionDriver>, deps: Dependencies<'clock' | 'scheduler' | 'table' | 'traffic'>) {
     this.#clients = clients
-    this.#services = services
+    this.#deps = deps
   }
 
   /** Returns up to `limit` tenants that have clients on this node and sort after `after`. */
@@ -78,7 +78,7 @@ export class OpenSessions {
 
   /** Measures the busiest clients and tenants over `query.ms`. Scans all connections at the start and at the end. */
   busiest(query: BusyQuery): Promise<Busy> {
-    return findBusy(this.#clients.all(), this.#services, query)
+    return findBusy(this.#clients.all(), this.#deps, query)
   }
 
   /** Returns up to `limit` ids of a tenant's clients that are connected from `address`. */
@@ -93,7 +93,7 @@ export class OpenSessions {
 
   /** Returns the number of clean sessions subscribed to a filter, and up to `limit` of their client ids. */
   subscribers(tenant: TenantId, filter: string, limit: number): { total: number; clients: string[] } {
-    const subscribers = this.#services.table.subscribers(tenant, filter)
+    const subscribers = this.#deps.table.subscribers(tenant, filter)
     const clients: string[] = []
     for (const { clientId } of subscribers?.keys() ?? []) {
       if (clients.length >= limit) break
@@ -118,7 +118,7 @@ export class OpenSessions {
     }
     const [checkedMax, withheldMax] = [checked + CHECKED_MAX, withheld.length + WITHHELD_MAX]
     for (const filter of filters) {
-      for (const subscriber of this.#services.table.subscribers(tenant, filter)?.keys() ?? []) {
+      for (const subscriber of this.#deps.table.subscribers(tenant, filter)?.keys() ?? []) {
         if (checked === checkedMax || withheld.length === withheldMax) return { withheld, checked }
         checked++
         if (subscriber.mayReceive?.(topic) === false)
@@ -133,7 +133,7 @@ export class OpenSessions {
     const { after, prefix, limit } = query
     const first = new TopKStrings(limit)
     const isNext = sortsAfter(after)
-    await this.#services.scheduler.forEach(tenant, this.#clients.clients(tenant), (client) => {
+    await this.#deps.scheduler.forEach(tenant, this.#clients.clients(tenant), (client) => {
       if (isNext(client) && (prefix === '' || client.startsWith(prefix))) first.add(client)
     })
     const { texts, more } = first.finish()
@@ -151,7 +151,7 @@ export class OpenSessions {
   ): Promise<{ found: { session: OpenSession; score: number }[]; until: string | null }> {
     const matches = clientMatcher(filter)
     const scan = (visit: (client: string, driver: SessionDriver) => void) =>
-      this.#services.scheduler.forEach(tenant, this.#clients.clients(tenant), (client) => {
+      this.#deps.scheduler.forEach(tenant, this.#clients.clients(tenant), (client) => {
         const driver = this.#open(tenant, client)
         if (driver === null) return
         const { session, socket, version: protocol, persistent } = driver
@@ -171,13 +171,13 @@ export class OpenSessions {
     } else if (order === 'CLIENT_ORDER_DROPS') {
       await scan((client, driver) => ranking.add({ client, score: driver.lostMessages }))
     } else if (order === 'CLIENT_ORDER_RATE') {
-      const { clock } = this.#services
+      const { clock } = this.#deps
       const samples: { client: string; driver: SessionDriver; bytes: number }[] = []
       const beganMs = clock.monotonic()
       await scan((client, driver) => samples.push({ client, driver, bytes: driver.readBytes + driver.writtenBytes }))
       await sleep(clock, SAMPLE_MS)
       const seconds = (clock.monotonic() - beganMs) / 1_000
-      await this.#services.scheduler.forEach(tenant, samples, ({ client, driver, bytes }) => {
+      await this.#deps.scheduler.forEach(tenant, samples, ({ client, driver, bytes }) => {
         ranking.add({ client, score: (driver.readBytes + driver.writtenBytes - bytes) / seconds })
       })
     } else {
@@ -194,7 +194,7 @@ export class OpenSessions {
   async searchSubscriptions(tenant: TenantId, query: SubscriptionQuery): Promise<SearchSubscriptionsResponse> {
     const matches = subscriptionMatcher(query)
     const first = new TopKStrings(query.limit)
-    await this.#services.scheduler.forEach(tenant, this.#clients.clients(tenant), (client) => {
+    await this.#deps.scheduler.forEach(tenant, this.#clients.clients(tenant), (client) => {
       if (this.subscriptions(tenant, client)?.some(({ filter }) => matches(client, filter))) first.add(client)
     })
     const { texts, more } = first.finish()
@@ -272,7 +272,7 @@ export class OpenSessions {
   }
 
   #describe(driver: SessionDriver): OpenSession {
-    const { clock } = this.#services
+    const { clock } = this.#deps
     const { session, socket, persistent } = driver
     const { outbound, output } = driver.sender!
     const { clientId: client, keepAliveSeconds, expirySeconds } = session.agreement!

@@ -3,7 +3,7 @@ import { sleep } from '../../base/time/clock.ts'
 import type { InboxLimits } from '../../inbox/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 import { queueLimitsOf } from '../subscriptions/session-routes.ts'
 
 /** Maximum updates in flight, so that a change for a million sessions does not delay messages. */
@@ -17,7 +17,7 @@ const STORED = ['queueMessagesMax', 'queueBytesMax', 'queueDropPolicy'] as const
  * @param atMs the time up to which the client's settings are known to be current
  */
 export function sessionLimitsOf(
-  { auth, inbox }: Services<'auth' | 'inbox'>,
+  { auth, inbox }: Dependencies<'auth' | 'inbox'>,
   { session, socket }: ClientInfo,
   atMs: number,
 ): InboxLimits {
@@ -31,30 +31,30 @@ export function sessionLimitsOf(
 
 /** Stores changed limits in the queues of connected sessions. A queue that is enlarged before a deployment needs no reconnect. */
 export class QueueLimitUpdates {
-  readonly #services: Services<'auth' | 'inbox' | 'clock'>
+  readonly #deps: Dependencies<'auth' | 'inbox' | 'clock'>
   readonly #waiting = new Set<ClientInfo>()
   #inFlight = 0
 
-  constructor(services: Services<'auth' | 'inbox' | 'clock'>) {
-    this.#services = services
+  constructor(deps: Dependencies<'auth' | 'inbox' | 'clock'>) {
+    this.#deps = deps
   }
 
   /** Updates a client's queue if its limits differ from those in `before`. */
   check(client: ClientInfo, before: TenantSettings): void {
     const now = client.session.settings!
     if (now === before || !client.persistent || STORED.every((name) => before[name] === now[name])) return
-    if (!this.#services.inbox.acceptsQueueLimits) return
+    if (!this.#deps.inbox.acceptsQueueLimits) return
     this.#waiting.add(client)
     if (this.#inFlight < IN_FLIGHT_MAX) void this.#run()
   }
 
   async #run(): Promise<void> {
-    const { inbox, clock } = this.#services
+    const { inbox, clock } = this.#deps
     this.#inFlight++
     for (const client of this.#waiting) {
       this.#waiting.delete(client)
       try {
-        await inbox.setLimits(client.owner!, sessionLimitsOf(this.#services, client, 0))
+        await inbox.setLimits(client.owner!, sessionLimitsOf(this.#deps, client, 0))
       } catch (error) {
         if (!isTemporary(error) || client.session.state !== 'open') continue
         await sleep(clock, RETRY_MS)

@@ -1,7 +1,7 @@
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type { MoveLocalConnectionsRequest } from '../../rpc/generated/node.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'

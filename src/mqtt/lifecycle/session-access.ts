@@ -1,12 +1,12 @@
 /** Decides what a user may do with a client id and its stored session. See "Who owns a session" in docs/authentication.md. */
 
 import type { LoginIdentity } from '../../auth/index.ts'
+import { isShared } from '../../domain/topic.ts'
 import type { InboxHead, InboxKey } from '../../inbox/index.ts'
-import { isShared } from '../../model/topic.ts'
 import type { Identity, TenantSettings } from '../../plugin/index.ts'
 import { KNOWN_MS_MAX } from '../../rpc/no-response.ts'
 import { REASON } from '../codec/index.ts'
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { Refusal } from '../session/effects.ts'
 import { allowsAll } from '../subscriptions/acl-checks.ts'
 
@@ -53,11 +53,11 @@ export interface Login {
 export class SessionAccess {
   /** Whether the last session that {@link withSession} saw was another user's. */
   isForeign = false
-  readonly #services: Services<'auth' | 'inbox'>
+  readonly #deps: Dependencies<'auth' | 'inbox'>
   readonly #login: Login
 
-  constructor(services: Services<'auth' | 'inbox'>, login: Login) {
-    this.#services = services
+  constructor(deps: Dependencies<'auth' | 'inbox'>, login: Login) {
+    this.#deps = deps
     this.#login = login
   }
 
@@ -71,7 +71,7 @@ export class SessionAccess {
   }
 
   async #lookUp(cleanStartMs: number): Promise<Access | Refusal> {
-    const { inbox } = this.#services
+    const { inbox } = this.#deps
     const { key, cleanStart } = this.#login
     // The store's client retries until the deadline. The callback selects the batched lookup: a pending will matters
     // only after the takeover.
@@ -80,7 +80,7 @@ export class SessionAccess {
 
   /** Returns null if {@link withSession} must decide. */
   #withoutSession(): Access | Refusal | null {
-    const { bindings, marksSessions = false } = this.#services.auth
+    const { bindings, marksSessions = false } = this.#deps.auth
     const { key, identity, cleanStart } = this.#login
     const isOwner = this.#isOwner()
     if (!isOwner && bindings?.isReserved(key.tenant, key.inbox)) return RESERVED
@@ -96,7 +96,7 @@ export class SessionAccess {
     if (head === null) return 'own'
     if (this.#isReservedBy(head)) return RESERVED
     if (!this.isForeign || (cleanStart && this.#discardsFreely())) return 'own'
-    const subscriptions = await this.#services.inbox.subscriptions(key)
+    const subscriptions = await this.#deps.inbox.subscriptions(key)
     const isAllowed = await allowsAll(identity.permissions, subscriptions)
     const isSuccessor = this.#ignoresUsers() || this.#isOwned(head)
     // A user that may inherit the session could discard it with its next CONNECT anyway.
@@ -125,7 +125,7 @@ export class SessionAccess {
 
   #isSameUser({ user, limitsSource = '' }: InboxHead): boolean {
     const { identity } = this.#login
-    return user === identity.user && this.#services.auth.isOtherProvider?.(identity, limitsSource) !== true
+    return user === identity.user && this.#deps.auth.isOtherProvider?.(identity, limitsSource) !== true
   }
 
   /** Only `builtin` stores bindings, so they do not apply to another provider's user of the same name. */
@@ -140,12 +140,12 @@ export class SessionAccess {
 
   #isBound(user: string): boolean {
     const { tenant, inbox } = this.#login.key
-    return this.#services.auth.bindings?.isBound(tenant, user, inbox) === true
+    return this.#deps.auth.bindings?.isBound(tenant, user, inbox) === true
   }
 
   /** Without any authentication, a client can claim every name, so a refusal would protect nothing. */
   #ignoresUsers(): boolean {
     const { identity, sessionOwner } = this.#login
-    return sessionOwner === 'client-id' || (identity.unverified === true && this.#services.auth.verifiesUsers !== true)
+    return sessionOwner === 'client-id' || (identity.unverified === true && this.#deps.auth.verifiesUsers !== true)
   }
 }

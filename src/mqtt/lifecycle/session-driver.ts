@@ -4,9 +4,9 @@ import { BrokerError } from '../../base/errors.ts'
 import { endIfInvariant } from '../../base/net/fault-boundary.ts'
 import { isPromise } from '../../base/scheduling/is-promise.ts'
 import { wallClock } from '../../base/time/clock.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import type { Message } from '../../domain/message.ts'
 import type { InboxSubscription, SessionHandle } from '../../inbox/index.ts'
-import type { TenantId } from '../../model/ids.ts'
-import type { Message } from '../../model/message.ts'
 import type { AuthRequest, AuthResult, ExtendedAuthResult, TenantSettings } from '../../plugin/index.ts'
 import { LoginWait } from '../../plugin/login-wait.ts'
 import { NO_QUOTAS, type TenantQuotaUsage, type UserLimits, withUserLimits } from '../../tenant/index.ts'
@@ -21,25 +21,25 @@ import {
   REASON,
 } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
-import { Connection, type ConnectionServices, type SessionHandler } from '../connection/connection.ts'
+import { Connection, type ConnectionDependencies, type SessionHandler } from '../connection/connection.ts'
 import { describeForeignProtocol, type ForeignProtocol } from '../connection/foreign-protocol.ts'
 import { pauseUntil } from '../connection/read-control.ts'
-import { Inbound, type InboundServices } from '../inbound/inbound.ts'
+import type { Dependencies } from '../dependencies.ts'
+import { Inbound, type InboundDependencies } from '../inbound/inbound.ts'
 import { type ConnectionInfo, postponementMs, type Transport } from '../listener/index.ts'
 import type { MemoryAccount } from '../memory/account.ts'
 import type { Holder } from '../memory/shedding.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
-import { ClientSender, type SenderServices } from '../outbound/client-sender.ts'
-import type { Services } from '../services.ts'
+import { ClientSender, type SenderDependencies } from '../outbound/client-sender.ts'
 import type { Attachment, Effect, Input, Refusal } from '../session/effects.ts'
 import { renewedSettings } from '../session/negotiate.ts'
 import { failureReason } from '../session/refusals.ts'
 import { Session } from '../session/session.ts'
 import { closeForLostSession } from '../subscriptions/persistent-subscriptions.ts'
-import { SubscriptionHandler, type SubscriptionServices } from '../subscriptions/subscription-handler.ts'
-import { Arrival, type ArrivalServices, type Arriving } from './arrival.ts'
-import { type AttachingClient, type AttachServices, attach, needsPresence } from './attach.ts'
+import { type SubscriptionDependencies, SubscriptionHandler } from '../subscriptions/subscription-handler.ts'
+import { Arrival, type ArrivalDependencies, type Arriving } from './arrival.ts'
+import { type AttachDependencies, type AttachingClient, attach, needsPresence } from './attach.ts'
 import { applyCertificate, toAuthRequest } from './auth-request.ts'
 import { ClosedPublisher, followEarlier, inputAfter, SETTLE_MS } from './closed-publisher.ts'
 import { isForTenantState } from './exclusions.ts'
@@ -61,15 +61,15 @@ type Close = Extract<Effect, { type: 'close' }>
  * The node-wide services that {@link SessionDriver} needs. They include the services of the per-connection components
  * that it creates.
  */
-export type DriverServices = Services<
+export type DriverDependencies = Dependencies<
   'assignClientId' | 'auth' | 'counters' | 'exclusions' | 'leavesWills' | 'listeners' | 'settings' | 'table' | 'traffic'
 > &
-  ArrivalServices &
-  AttachServices &
-  ConnectionServices &
-  InboundServices &
-  SenderServices &
-  SubscriptionServices & {
+  ArrivalDependencies &
+  AttachDependencies &
+  ConnectionDependencies &
+  InboundDependencies &
+  SenderDependencies &
+  SubscriptionDependencies & {
     clientEvents: ClientEvents
     localClients: Pick<LocalClients, 'closed'>
     queueLimitUpdates: QueueLimitUpdates
@@ -86,7 +86,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   readonly socket: ConnectionInfo
   token: ClaimedConnection['token'] = null
   idleUntilMs = 0
-  readonly #services: DriverServices
+  readonly #deps: DriverDependencies
   readonly #session: Session
   readonly #connection: Connection
   #inbound: Inbound | null = null
@@ -137,14 +137,14 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   /** Set while the input that closes the session waits for its turn: see {@link leave}. */
   #departure: (Slot<Departing> & { input: Input }) | null = null
 
-  constructor(transport: Transport, socket: ConnectionInfo, services: DriverServices, ticket: Ticket | null = null) {
+  constructor(transport: Transport, socket: ConnectionInfo, deps: DriverDependencies, ticket: Ticket | null = null) {
     this.socket = socket
-    this.#services = services
-    this.#traffic = services.traffic.unknownTenant
-    this.#session = new Session(socket.acceptedAtMs, services.limits)
+    this.#deps = deps
+    this.#traffic = deps.traffic.unknownTenant
+    this.#session = new Session(socket.acceptedAtMs, deps.limits)
     this.#session.postponeDeadline(postponementMs(socket.handshakeMs ?? 0))
-    this.#connection = new Connection(transport, this, services)
-    this.#arrival = new Arrival(this, this.#connection, services, ticket)
+    this.#connection = new Connection(transport, this, deps)
+    this.#arrival = new Arrival(this, this.#connection, deps, ticket)
   }
 
   get tenant(): TenantId {
@@ -278,7 +278,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   get #hasLastingBacklog(): boolean {
     const sinceMs = this.#releasedAtMs
     if (sinceMs === null || this.backpressure?.isHeld !== true) return false
-    return this.#services.clock.monotonic() - sinceMs >= SETTLE_MS
+    return this.#deps.clock.monotonic() - sinceMs >= SETTLE_MS
   }
 
   /**
@@ -321,7 +321,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       return
     }
     this.#departure = { item: this, input }
-    this.#services.admission.depart(this.#departure)
+    this.#deps.admission.depart(this.#departure)
   }
 
   depart(): Promise<void> {
@@ -397,17 +397,17 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     const certified = this.socket.certificateClientId
     // An MQTT 5 client that sends no id must get it in the CONNACK [MQTT-3.2.2-16], so its id counts as assigned.
     if (certified !== undefined && (packet.clientId !== '' || packet.version !== 5)) packet.clientId = certified
-    this.#clientId = packet.clientId === '' ? (certified ?? this.#services.assignClientId()) : packet.clientId
+    this.#clientId = packet.clientId === '' ? (certified ?? this.#deps.assignClientId()) : packet.clientId
   }
 
   onForeignProtocol(protocol: ForeignProtocol): void {
     // A TLS record begins like a CONNECT.
     const reasonCode = protocol === 'TLS' ? REASON.MALFORMED_PACKET : REASON.PROTOCOL_ERROR
-    this.fail(reasonCode, describeForeignProtocol(protocol, this.#services.listeners()))
+    this.fail(reasonCode, describeForeignProtocol(protocol, this.#deps.listeners()))
   }
 
   onDecodeError(error: DecodeError): void {
-    this.#services.counters.malformed++
+    this.#deps.counters.malformed++
     if (this.#session.state !== 'new' || error.connackVersion === 0) {
       return this.step({ type: 'end', reasonCode: error.reasonCode, reason: error.message })
     }
@@ -430,7 +430,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     if (this.#departure !== null && input.type === 'end') void this.depart()
     const session = this.#session
     this.idleUntilMs = 0
-    const effects = session.step(input, this.#services.clock.monotonic())
+    const effects = session.step(input, this.#deps.clock.monotonic())
     // Packets for a client are held back while this node cannot confirm that it still owns the client's session. On
     // close, drop them and send only the DISCONNECT, because another connection may own the session by now.
     if (session.state === 'closed' && this.#connection.output.suspended) {
@@ -478,7 +478,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   #renewLimits(): void {
     const { state, identity, settings: before } = this.#session
     if (state !== 'open') return
-    const { settings, userConnections } = this.#services
+    const { settings, userConnections } = this.#deps
     const limits = currentLimits(identity!)
     if (limits === this.#limits) return
     this.#limits = limits
@@ -494,7 +494,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   enforceExclusions(): void {
     const { state, identity } = this.#session
     if (identity === null || (state === 'closed' && !this.isFinishing)) return
-    const refusal = this.#services.exclusions.check(this, identity) ?? this.#checkPresence(identity.tenant)
+    const refusal = this.#deps.exclusions.check(this, identity) ?? this.#checkPresence(identity.tenant)
     if (refusal === null) return
     if (state !== 'closed') this.step({ type: state === 'open' ? 'end' : 'refused', ...refusal })
     // The close may have had another reason, such as a violation that was waiting for these publishes.
@@ -507,9 +507,9 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
 
   /** Presence is recorded only at CONNECT, so a client that connected before this node knew of it must connect again. */
   #checkPresence(tenant: TenantId): Refusal | null {
-    const { exclusions, settings } = this.#services
+    const { exclusions, settings } = this.#deps
     if (!exclusions.wasAdmittedEarly(this) || this.#hasPresence) return null
-    if (!needsPresence(this.#services, tenant, settings.of(tenant), this.clientId)) return null
+    if (!needsPresence(this.#deps, tenant, settings.of(tenant), this.clientId)) return null
     return { reasonCode: REASON.SERVER_BUSY, reason: 'This node has joined a cluster that records presence: reconnect' }
   }
 
@@ -521,32 +521,32 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     this.#session.identity = withSparkplugPermissions(before, settings.sparkplugAware)
     if (this.#connection.takesPublishes) this.#connection.applyRateLimits()
     if (this.#session.state !== 'open') return
-    this.#services.queueLimitUpdates.check(this, previous)
+    this.#deps.queueLimitUpdates.check(this, previous)
     this.#subscriptionHandler!.subscriptions.settingsChanged?.()
     if (this.#session.identity !== before) this.#subscriptionHandler!.permissionsReplaced()
   }
 
   /** Closes the connection because a newer one has the same client id [MQTT-3.1.4-3]. */
   takeOver(): Promise<void> {
-    this.#services.counters.takeovers++
+    this.#deps.counters.takeovers++
     const reason = 'Session taken over by another connection with the same client id'
     return this.disconnect(REASON.SESSION_TAKEN_OVER, reason)
   }
 
   disconnect(reasonCode: number, reason: string, serverReference?: string): Promise<void> {
-    if (reasonCode === REASON.SESSION_TAKEN_OVER) this.#replacedAtMs ??= this.#services.clock.monotonic()
+    if (reasonCode === REASON.SESSION_TAKEN_OVER) this.#replacedAtMs ??= this.#deps.clock.monotonic()
     const input = { type: 'end', reasonCode, reason } as const
     this.step(serverReference === undefined ? input : { serverReference, ...input })
     this.#discardIfExpelled(reasonCode)
     if (reasonCode === REASON.SESSION_TAKEN_OVER) this.#connection.closedInput?.replaced()
-    if (this.#services.stopping()) this.#connection.closedInput?.awaited()
+    if (this.#deps.stopping()) this.#connection.closedInput?.awaited()
     this.#closed?.hurry()
     return this.#released ?? Promise.resolve()
   }
 
   fail(reasonCode: number, reason: string): void {
     this.#inbound?.endRun()
-    this.#services.counters.malformed++
+    this.#deps.counters.malformed++
     this.#connection.endAtViolation(() => this.step({ type: 'end', reasonCode, reason }))
   }
 
@@ -554,7 +554,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     const tenant = this.#tenant
     if (error instanceof BrokerError) {
       if (error.code === 'CONFLICT') return closeForLostSession(this, 'taken-over')
-      this.#services.log.warn({ err: error, tenant }, 'Closing connection: session store unavailable')
+      this.#deps.log.warn({ err: error, tenant }, 'Closing connection: session store unavailable')
       return this.step({
         type: 'end',
         reasonCode: failureReason(error),
@@ -562,7 +562,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       })
     }
     endIfInvariant(error)
-    this.#services.log.error({ err: error, tenant }, 'Closing connection: internal error')
+    this.#deps.log.error({ err: error, tenant }, 'Closing connection: internal error')
     this.step({ type: 'end', reasonCode: REASON.IMPLEMENTATION_SPECIFIC_ERROR, reason: 'Internal error' })
   }
 
@@ -580,7 +580,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
         this.#joinTenant()
         return this.#arrival!.afterLogin(
           effect.packet.username,
-          this.#attach.bind(this, effect, this.#services.auth.generation),
+          this.#attach.bind(this, effect, this.#deps.auth.generation),
         )
       case 'open':
         return this.#open(effect.attachment)
@@ -591,7 +591,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       case 'retained':
         return this.#sender!.retained!.add(effect.filter, effect.options)
       case 'reauthenticated':
-        this.#services.clientEvents.authenticatedAgain(this)
+        this.#deps.clientEvents.authenticatedAgain(this)
         this.#renewLimits()
         this.#inbound!.permissionsChanged(effect.identity.permissions)
         return this.#subscriptionHandler!.permissionsReplaced()
@@ -611,11 +611,11 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   #authenticate(packet: Connect): void {
     // Cluster-wide bans are checked first, so that a banned client costs no password hash or webhook call.
     // So is a barrier for all tenants, because a client whose user is not restored yet must not get a permanent refusal.
-    const { exclusions } = this.#services
+    const { exclusions } = this.#deps
     const refusal = exclusions.check(this, null) ?? exclusions.barred(null)
     if (refusal !== null) return this.#authenticated({ result: 'refused', ...refusal })
     const wait = new LoginWait()
-    const response = this.#services.auth.authenticate(toAuthRequest(packet, this.#clientId, this.socket), wait)
+    const response = this.#deps.auth.authenticate(toAuthRequest(packet, this.#clientId, this.socket), wait)
     const done = (result: AuthResult) =>
       this.#authenticated(
         result.result === 'accepted' ? { result: 'accepted', identity: result.identity, data: null } : result,
@@ -639,7 +639,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     const session = this.#session
     const connect = (this.#authRequest ??= toAuthRequest(session.connect!, this.#clientId, this.socket))
     const { method, data, reauthentication } = effect
-    const { auth } = this.#services
+    const { auth } = this.#deps
     if (auth.authenticateExtended === undefined) return this.#authenticated(NO_ENHANCED_AUTH)
     const exchange = (this.#exchange ??= {})
     const request = { ...connect, method, data, reauthentication, exchange }
@@ -658,7 +658,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     if (result.result !== 'accepted') {
       return this.step({ type: 'authenticated', result, settings: null, assignedClientId: this.#clientId })
     }
-    const loading = this.#services.exclusions.loading()
+    const loading = this.#deps.exclusions.loading()
     if (loading === null) this.#admit(result)
     else pauseUntil(this.#connection, this, loading, () => this.#admit(result))
   }
@@ -668,14 +668,14 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
    * revoked, and otherwise passes its identity to the session.
    */
   #admit(result: Extract<ExtendedAuthResult, { result: 'accepted' }>): void {
-    const { clock, exclusions } = this.#services
+    const { clock, exclusions } = this.#deps
     const isNew = this.#session.identity === null
     const refusal =
       exclusions.admit(this, result.identity) ?? (isNew ? exclusions.barred(result.identity.tenant) : null)
     if (refusal !== null) return this.#authenticated({ result: 'refused', ...refusal })
     const assignedClientId = this.#clientId
     if (isNew) this.#limits = currentLimits(result.identity)
-    const settings = withUserLimits(this.#services.settings.of(result.identity.tenant), this.#limits)
+    const settings = withUserLimits(this.#deps.settings.of(result.identity.tenant), this.#limits)
     const { expiresAtMs = null } = result.identity
     const untilMs =
       expiresAtMs === null ? Number.POSITIVE_INFINITY : clock.monotonic() + expiresAtMs - wallClock(clock).now()
@@ -686,8 +686,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   /** From here on, the client's traffic counts towards the metrics and quotas of the tenant that it authenticated for. */
   #joinTenant(): void {
     this.#tenant = this.#session.identity!.tenant
-    this.#traffic = this.#connection.output.traffic = this.#services.traffic.of(this.#tenant)
-    this.#quota = this.#services.table.quotas.of(this.#tenant)
+    this.#traffic = this.#connection.output.traffic = this.#deps.traffic.of(this.#tenant)
+    this.#quota = this.#deps.table.quotas.of(this.#tenant)
     this.#connection.memory.moveTo(this.#tenant)
     this.#connection.output.memory.moveTo(this.#tenant)
   }
@@ -704,7 +704,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       this.#will = { topic: will.topic, qos: will.qos, retain: will.retain }
     }
     const settings = this.#session.settings!
-    const attaching = attach(this.#services, this, agreement, packet)
+    const attaching = attach(this.#deps, this, agreement, packet)
     this.#attaching = attaching
     pauseUntil(this.#connection, this, attaching, (outcome) => {
       if (this.#session.state === 'closed') return
@@ -714,31 +714,31 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       this.#hasPresence = outcome.hasPresence === true
       this.#resumed = outcome.subscriptions
       this.step({ type: 'attached', attachment: outcome })
-      if (this.#inbound !== null) followEarlier(this.#services, this, this.#connection, this.#inbound, outcome)
+      if (this.#inbound !== null) followEarlier(this.#deps, this, this.#connection, this.#inbound, outcome)
       this.#inbound?.inheritRefusals(outcome.refusedPacketIds)
       this.#subscriptionHandler?.enforceAclSince(generation)
       // The limits may have changed while the session was being opened.
-      this.#services.queueLimitUpdates.check(this, settings)
+      this.#deps.queueLimitUpdates.check(this, settings)
       this.#renewLimits()
     })
   }
 
   #open(attachment: Attachment): void {
     const connection = this.#connection
-    const services = this.#services
+    const deps = this.#deps
     this.#persistent = attachment.persistent
-    this.#openedAtMs = services.clock.monotonic()
+    this.#openedAtMs = deps.clock.monotonic()
     this.#clientPacketBytesMax = this.#session.agreement!.clientPacketBytesMax
     this.#traffic.connected()
-    services.traffic.meter.addConnections(this.#tenant, 1)
+    deps.traffic.meter.addConnections(this.#tenant, 1)
     const isResumed = attachment.sessionPresent || attachment.isInherited === true
-    this.#sender = new ClientSender(this, connection.output, connection, services, isResumed)
-    this.#inbound = new Inbound(this, connection, services)
+    this.#sender = new ClientSender(this, connection.output, connection, deps, isResumed)
+    this.#inbound = new Inbound(this, connection, deps)
     connection.opened(this.#inbound, this.#sender)
-    this.#subscriptionHandler = new SubscriptionHandler(this, connection, this.#sender, services, this.#resumed)
+    this.#subscriptionHandler = new SubscriptionHandler(this, connection, this.#sender, deps, this.#resumed)
     this.#resumed = NO_SUBSCRIPTIONS
     this.chargeConnect(this.#lastingConnectBytes)
-    services.clientEvents.opened(this, attachment)
+    deps.clientEvents.opened(this, attachment)
     this.#arrival!.opened()
   }
 
@@ -767,11 +767,10 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     inbound?.queue?.close(subscriptions!.settled())
     if (input === 'expelled') inbound?.discard()
     const routed = connection.closed()
-    void routed?.then(this.#services.localClients.closed.add(this))
+    void routed?.then(this.#deps.localClients.closed.add(this))
     this.#abortOnClose?.abort()
     this.#sender?.closed()
-    if (inbound !== null)
-      this.#closed = new ClosedPublisher(this.#services, this, inbound, connection.closedInput!, routed)
+    if (inbound !== null) this.#closed = new ClosedPublisher(this.#deps, this, inbound, connection.closedInput!, routed)
     this.#released = this.#releaseSession(effect, lingers)
   }
 
@@ -787,7 +786,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     refusal: Pick<Close, 'reasonCode' | 'reason' | 'initiator'>,
     diagnosis = this.#arrival?.diagnosis,
   ): void {
-    const { counters, clientEvents } = this.#services
+    const { counters, clientEvents } = this.#deps
     if (refusal.reasonCode === REASON.BAD_USER_NAME_OR_PASSWORD || refusal.reasonCode === REASON.NOT_AUTHORIZED) {
       this.#arrival?.loginFailed()
     }
@@ -797,7 +796,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   }
 
   #reportClose(effect: Close): void {
-    const { counters, clientEvents } = this.#services
+    const { counters, clientEvents } = this.#deps
     if (effect.reasonCode === REASON.KEEP_ALIVE_TIMEOUT) counters.keepAliveTimeouts++
     // A load balancer's health check sends at most a PROXY header. A peer that leaves after a TLS or WebSocket handshake
     // is reported, because a device that rejects the server's certificate does the same.
@@ -807,11 +806,11 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     clientEvents.ended(this, effect, this.#openedAtMs)
     counters.disconnected(effect.reasonCode)
     this.#traffic.disconnected()
-    this.#services.traffic.meter.addConnections(this.#tenant, -1)
+    this.#deps.traffic.meter.addConnections(this.#tenant, -1)
   }
 
   async #releaseSession(effect: Close, lingers: boolean): Promise<void> {
-    const { clients, clock, localClients } = this.#services
+    const { clients, clock, localClients } = this.#deps
     const closedAtMs = clock.monotonic()
     if (this.#attaching !== null) {
       // The client disconnected while its connection was still being bound to its session. Wait for that to finish, so
@@ -821,7 +820,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
       clients.release(this) // This connection's CONNECT was never accepted, so the client's next connection need not wait for it to close.
       if (!('reasonCode' in outcome)) this.#owner = outcome.owner
     }
-    this.#services.userConnections.release(this)
+    this.#deps.userConnections.release(this)
     const released = this.#closed?.beforeRelease(effect.initiator, this.#willDueInMs(effect))
     if (released) await released
     if (this.#owner !== null) await this.#detach(this.#owner, effect, closedAtMs)
@@ -849,7 +848,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
    * rejects.
    */
   async #detach(owner: SessionHandle, effect: Close, closedAtMs: number): Promise<void> {
-    const { clock, inbox, log } = this.#services
+    const { clock, inbox, log } = this.#deps
     const { expirySeconds, discardWill } = effect.detach
     await this.#subscriptionHandler?.subscriptions.settled()
     const discardedByClient = discardWill || (await this.#connection.closedInput?.restRead) === true
@@ -857,7 +856,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
     const hasNoWill = discardedByClient || this.#sender === null
     try {
       const discards = hasNoWill || this.#isExpectedBack(effect.reasonCode) || this.#isWillDenied()
-      if (!discards && this.#willDelaySeconds !== null && this.#services.leavesWills()) return
+      if (!discards && this.#willDelaySeconds !== null && this.#deps.leavesWills()) return
       // The time in which a new connection waits for the session does not count towards the Will Delay Interval.
       const awayMs = Math.max(0, (this.#replacedAtMs ?? clock.monotonic()) - closedAtMs)
       await inbox.detach({
@@ -867,7 +866,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
         sentUpTo: this.#sender?.outbound.sentUpTo ?? 0,
         liveSentUpTo: this.#sender?.outbound.liveSentUpTo ?? 0,
         ageMs: discards || !this.#willDelaySeconds ? 0 : Math.floor(awayMs),
-        ...(this.#hasPresence && { reason: offlineReason(effect, this.#services.stopping()) }),
+        ...(this.#hasPresence && { reason: offlineReason(effect, this.#deps.stopping()) }),
       })
     } catch (error) {
       if (error instanceof BrokerError && error.code === 'CONFLICT') return // Another connection has taken over the session, so there is nothing to mark offline.
@@ -880,20 +879,19 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
 
   /** True if the broker closed the connection for a shutdown or redirect, and the tenant has `willOnShutdown` off. */
   #isExpectedBack(reasonCode: number): boolean {
-    const isShutdown = reasonCode === REASON.SERVER_SHUTTING_DOWN && this.#services.stopping()
+    const isShutdown = reasonCode === REASON.SERVER_SHUTTING_DOWN && this.#deps.stopping()
     return (isShutdown || reasonCode === REASON.USE_ANOTHER_SERVER) && this.#session.settings?.willOnShutdown === false
   }
 
   /** Checks the will again, because permissions, bans and CRLs may have changed since CONNECT. Reports an ACL denial. */
   #isWillDenied(): boolean {
-    if (this.#willDelaySeconds !== null && this.#services.exclusions.checkClient(this, this.#session.identity))
-      return true
+    if (this.#willDelaySeconds !== null && this.#deps.exclusions.checkClient(this, this.#session.identity)) return true
     if (this.#will === null) return false
     const { permissions } = this.#session.identity!
     const { topic, qos, retain } = this.#will
     const isAllowed = permissions.all || permissions.publish(topic, qos, retain) !== false
     if (isAllowed && permissions.revoked !== true) return false
-    const { events } = this.#services
+    const { events } = this.#deps
     events.report('publish.denied', this.#tenant, this.#clientId, REASON.NOT_AUTHORIZED, { topic, qos })
     events.drop('not-authorized', this.#tenant, this.#clientId, topic, qos)
     return true

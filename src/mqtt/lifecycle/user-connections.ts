@@ -6,7 +6,7 @@
  */
 import { jsonOrNull } from '../../base/text/json.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import type { NodeId, TenantId } from '../../model/ids.ts'
+import type { NodeId, TenantId } from '../../domain/ids.ts'
 import { bytesCodec, CHANNEL, type Peers, type RequestChannel } from '../../rpc/index.ts'
 import { NoResponse, untilKnown } from '../../rpc/no-response.ts'
 

@@ -1,5 +1,5 @@
-import type { TenantId } from '../../model/ids.ts'
-import type { Message } from '../../model/message.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import type { Message } from '../../domain/message.ts'
 import type { Direction, MemoryBudget, TenantMemory } from './budget.ts'
 import { keptBytes } from './kept-messages.ts'
 

@@ -4,8 +4,8 @@
  * Hot path: every QoS 1 publish that is stored is charged and released once (bench: `persistent`).
  */
 
-import type { TenantId } from '../../model/ids.ts'
-import { crossed, thresholds } from '../../model/thresholds.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import { crossed, thresholds } from '../../domain/thresholds.ts'
 import { KeptMessages } from './kept-messages.ts'
 import { Turns } from './turns.ts'
 

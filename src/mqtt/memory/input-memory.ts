@@ -1,7 +1,7 @@
 /** Estimates of what a client's input takes once it is decoded. Tests compare them with the heap. */
 
-import { THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
-import { hasWildcard } from '../../model/topic.ts'
+import { THRESHOLD_DEFAULTS, thresholds } from '../../domain/thresholds.ts'
+import { hasWildcard } from '../../domain/topic.ts'
 import type { Packet } from '../codec/index.ts'
 
 /** A QoS 1 or 2 publish from its arrival to its outcome, without its content: its closures, and its write or its wait. */

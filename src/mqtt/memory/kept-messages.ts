@@ -1,7 +1,7 @@
 import { Buffer } from 'node:buffer'
 import { unpooled, unpooledCopy } from '../../base/bytes/unpooled.ts'
-import { type Message, NO_BYTES } from '../../model/message.ts'
-import { thresholds } from '../../model/thresholds.ts'
+import { type Message, NO_BYTES } from '../../domain/message.ts'
+import { thresholds } from '../../domain/thresholds.ts'
 
 /** A message with its strings and its buffer objects, and its record here. */
 const MESSAGE_BYTES = 500

@@ -1,7 +1,7 @@
 import { textBytes } from '../../base/text/text-bytes.ts'
 import type { RouteMemory } from '../../dist/index.ts'
-import type { TenantId } from '../../model/ids.ts'
-import { isShared } from '../../model/topic.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import { isShared } from '../../domain/topic.ts'
 import type { MemorySize } from './budget.ts'
 
 /** The part of the budget that subscriptions may take. The rest stays free for messages. */

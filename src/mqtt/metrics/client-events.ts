@@ -1,18 +1,18 @@
 import { loginReader, type UserNameReader } from '../../auth/index.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import { MessageRefused } from '../../domain/refusals.ts'
 import { type EventDetail, eventFailureReason } from '../../events/index.ts'
-import type { TenantId } from '../../model/ids.ts'
-import { MessageRefused } from '../../model/refusals.ts'
 import type { LoginDiagnosis } from '../../plugin/contract.ts'
 import { withoutToken } from '../../rpc/access/token-masking.ts'
 import { type Connect, REASON, reasonName } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { Attachment, Effect, FilterOutcome } from '../session/effects.ts'
 import { isTemporaryReason, subackReason } from '../session/refusals.ts'
 import { disconnectEventReason, refusalEventReason } from './disconnect-reasons.ts'
 
-type EventServices = Services<'auth' | 'clock' | 'events' | 'flapping' | 'stopping' | 'traffic'>
+type EventDependencies = Dependencies<'auth' | 'clock' | 'events' | 'flapping' | 'stopping' | 'traffic'>
 
 /** What is known of a client whose login has failed. */
 interface RefusedClient extends Pick<ClientInfo, 'tenant' | 'clientId' | 'version' | 'socket'> {
@@ -27,14 +27,14 @@ interface PublishingClient extends Pick<ClientInfo, 'tenant' | 'clientId'> {
 
 /** Emits the events about client connections to the event bus. All connections of a node share one instance. */
 export class ClientEvents {
-  readonly #services: EventServices
+  readonly #deps: EventDependencies
 
-  constructor(services: EventServices) {
-    this.#services = services
+  constructor(deps: EventDependencies) {
+    this.#deps = deps
   }
 
   opened(client: ClientInfo, { sessionPresent }: Attachment): void {
-    const { events } = this.#services
+    const { events } = this.#deps
     const { tenant, clientId, session } = client
     const { cleanStart, keepAliveSeconds, expirySeconds } = session.agreement!
     const type = sessionPresent ? 'session.resumed' : 'session.started'
@@ -45,7 +45,7 @@ export class ClientEvents {
   }
 
   authenticatedAgain(client: ClientInfo): void {
-    const { events } = this.#services
+    const { events } = this.#deps
     const { tenant, clientId } = client
     if (!events.enabled('client.authenticated-again')) return
     events.report('client.authenticated-again', tenant, clientId, 0, describe(client))
@@ -57,13 +57,13 @@ export class ClientEvents {
     effect: Pick<Extract<Effect, { type: 'close' }>, 'reasonCode' | 'reason' | 'initiator'>,
     diagnosis?: LoginDiagnosis,
   ): void {
-    const { events } = this.#services
+    const { events } = this.#deps
     const { tenant, clientId, session } = client
     const { reasonCode, initiator } = effect
-    const readName = loginReader(this.#services.auth.tenantFromUser)
+    const readName = loginReader(this.#deps.auth.tenantFromUser)
     const eventReason = initiator === 'broker' ? brokerReason(refusalEventReason(reasonCode)) : 'connection-lost'
     if (eventReason === 'bad-credentials' || eventReason === 'not-authorized')
-      this.#services.traffic.authFailed(claimedTenant(client, readName))
+      this.#deps.traffic.authFailed(claimedTenant(client, readName))
     if (typeof diagnosis?.login === 'string') {
       const detail = { address: client.socket.remoteAddress, login: diagnosis.login }
       events.report('login.tenant-missing', '' as TenantId, clientId, reasonCode, detail)
@@ -89,16 +89,16 @@ export class ClientEvents {
    * reconnect too often.
    */
   ended(client: ClientInfo, effect: Extract<Effect, { type: 'close' }>, openedAtMs: number): void {
-    const { events } = this.#services
+    const { events } = this.#deps
     const { tenant, clientId } = client
     const { reasonCode, initiator } = effect
     // Disconnects caused by the broker do not count towards the limit on reconnects (flapping), so that the broker's
     // faults never get clients banned. That includes "quota exceeded", because overload and a full disk are also
     // reported with that reason.
     const isFault = isTemporaryReason(reasonCode) || reasonCode === REASON.QUOTA_EXCEEDED
-    const causedByBroker = reasonCode === REASON.USE_ANOTHER_SERVER || isFault || this.#services.stopping()
+    const causedByBroker = reasonCode === REASON.USE_ANOTHER_SERVER || isFault || this.#deps.stopping()
     const abrupt = reasonCode !== REASON.SUCCESS && !causedByBroker
-    if (abrupt && this.#services.flapping.disconnected(tenant, clientId, this.#services.clock.monotonic())) {
+    if (abrupt && this.#deps.flapping.disconnected(tenant, clientId, this.#deps.clock.monotonic())) {
       events.report('client.banned', tenant, clientId, REASON.BANNED, { reason: 'flapping' })
     }
     if (events.enabled('client.disconnected')) {
@@ -112,7 +112,7 @@ export class ClientEvents {
           initiator === 'broker' ? brokerReason(disconnectEventReason(reasonCode)) : REASON_BY_INITIATOR[initiator],
         initiator,
         message: withReasonName(effect.reason, reasonCode),
-        connectedMs: Math.round(this.#services.clock.monotonic() - openedAtMs),
+        connectedMs: Math.round(this.#deps.clock.monotonic() - openedAtMs),
       })
     }
     // Emit `session.stopped` only for a clean session. For a persistent session, the session store emits that event
@@ -123,7 +123,7 @@ export class ClientEvents {
   }
 
   subscribed(client: ClientInfo, outcomes: readonly FilterOutcome[]): void {
-    const { events } = this.#services
+    const { events } = this.#deps
     const { tenant, clientId } = client
     for (const { request, refusal } of outcomes) {
       const { filter, options } = request
@@ -144,7 +144,7 @@ export class ClientEvents {
   }
 
   unsubscribed(client: ClientInfo, filters: readonly string[]): void {
-    const { events } = this.#services
+    const { events } = this.#deps
     const { tenant, clientId } = client
     if (!events.enabled('unsubscribe.acknowledged')) return
     for (const filter of filters) events.report('unsubscribe.acknowledged', tenant, clientId, 0, { filter })
@@ -160,7 +160,7 @@ export class ClientEvents {
     error: Error | null,
     receivers: number,
   ): void {
-    const { events } = this.#services
+    const { events } = this.#deps
     const { tenant, clientId, session } = client
     // A rule's refusal is no failure of the broker, and the router has reported it.
     if (error instanceof MessageRefused) return

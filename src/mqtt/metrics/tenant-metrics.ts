@@ -1,6 +1,6 @@
 import { Histogram, type MetricLabels, type MetricSink, type MetricSource } from '../../base/metrics.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import { OTHER_TENANTS } from '../../events/index.ts'
-import type { TenantId } from '../../model/ids.ts'
 import { ACK_LATENCY_BOUNDS, TrafficCounters } from './traffic-counters.ts'
 import { TrafficMeter } from './traffic-meter.ts'
 import { addChange, TrafficTotals } from './traffic-totals.ts'

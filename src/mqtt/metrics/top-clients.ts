@@ -1,7 +1,7 @@
 import { sleep } from '../../base/time/clock.ts'
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type * as proto from '../../rpc/generated/mqtt.ts'
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { TrafficCounters } from './traffic-counters.ts'
 
 /** A client's traffic over the measurement interval, as rates per second. */
@@ -38,7 +38,7 @@ export interface SampledClient {
   readonly heldBytes: number
 }
 
-export type SamplingServices = Services<'clock' | 'scheduler' | 'traffic'>
+export type SamplingDependencies = Dependencies<'clock' | 'scheduler' | 'traffic'>
 
 interface Sample {
   connection: SampledClient
@@ -53,21 +53,21 @@ interface Sample {
  */
 export async function findBusy(
   connections: Iterable<SampledClient>,
-  services: SamplingServices,
+  deps: SamplingDependencies,
   { tenant, limit, ms }: BusyQuery,
 ): Promise<Busy> {
-  const beganMs = services.clock.monotonic()
-  const tenants = [...services.traffic.tenants()].map(([name, traffic]) => ({ name, traffic, ...messagesOf(traffic) }))
+  const beganMs = deps.clock.monotonic()
+  const tenants = [...deps.traffic.tenants()].map(([name, traffic]) => ({ name, traffic, ...messagesOf(traffic) }))
   const samples: Sample[] = []
-  await services.scheduler.forEach(tenant ?? '', connections, (connection) => {
+  await deps.scheduler.forEach(tenant ?? '', connections, (connection) => {
     if (tenant !== null && connection.tenant !== tenant) return
     const { readBytes: read, lostMessages: lost, writtenBytes: written } = connection
     samples.push({ connection, read, lost, written })
   })
-  await sleep(services.clock, ms)
-  const seconds = (services.clock.monotonic() - beganMs) / 1_000
+  await sleep(deps.clock, ms)
+  const seconds = (deps.clock.monotonic() - beganMs) / 1_000
   const busy: BusyClient[] = []
-  await services.scheduler.forEach(tenant ?? '', samples, (before) => {
+  await deps.scheduler.forEach(tenant ?? '', samples, (before) => {
     const client = compare(before, seconds)
     if (client.bytesIn + client.bytesOut + client.waitingBytes + client.lost > 0) busy.push(client)
   })

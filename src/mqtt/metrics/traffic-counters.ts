@@ -6,7 +6,7 @@
  */
 
 import { Histogram } from '../../base/metrics.ts'
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type { TrafficMeter } from './traffic-meter.ts'
 
 /** Latency histogram bounds in seconds, from a purely local delivery to a publish that waited for a leader election. */

@@ -3,8 +3,8 @@
  *
  * Hot path: consecutive messages of one tenant need no lookup (bench: `pairs`).
  */
-import type { TenantId } from '../../model/ids.ts'
-import type { Message } from '../../model/message.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import type { Message } from '../../domain/message.ts'
 import { packetBytes } from '../routing/publication.ts'
 
 /** What a tenant has used in one interval. */

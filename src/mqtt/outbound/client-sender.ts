@@ -7,25 +7,25 @@
  */
 
 import { describeWithheld } from '../../auth/index.ts'
+import { type Message, type QoS, remainingExpirySeconds } from '../../domain/message.ts'
 import type { Feed, FeedEntry } from '../../inbox/index.ts'
-import { type Message, type QoS, remainingExpirySeconds } from '../../model/message.ts'
 import { type AckView, PACKET, type ProtocolVersion, packetName, REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { Connection, DeliveryHandler } from '../connection/connection.ts'
 import type { WriteBuffer } from '../connection/write-buffer.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import { splitTarget } from '../routing/clean/copies.ts'
 import { sendQos0 } from '../routing/clean/deliver.ts'
 import type { LocalTarget, Subscriber } from '../routing/clean/subscriber.ts'
 import { Publication } from '../routing/publication.ts'
-import type { Services } from '../services.ts'
 import type { Effect } from '../session/effects.ts'
 import { type DropReason, Outbound, type SentPacket } from '../session/outbound.ts'
 import { mayRepeat, type UnackedSharedMessage } from '../session/shared-inflight.ts'
 import { GroupWorker } from './group-worker.ts'
 import { allowsGaps, memoryQueueBytesOf } from './memory-queue.ts'
 import {
-  type RetainedServices,
+  type RetainedDependencies,
   RetainedStream,
   type RetainedTarget,
   type SubscribedFilters,
@@ -39,8 +39,8 @@ import { WindowedDeliveries } from './windowed-deliveries.ts'
  */
 const REDELIVERY_RETRY_MS = 1_000
 
-export type SenderServices = RetainedServices &
-  Services<'counters' | 'endedSessions' | 'limits' | 'nowMs' | 'stopping' | 'table'>
+export type SenderDependencies = RetainedDependencies &
+  Dependencies<'counters' | 'endedSessions' | 'limits' | 'nowMs' | 'stopping' | 'table'>
 
 type SenderLink = Pick<Connection, 'writeAck' | 'paused'>
 
@@ -70,10 +70,10 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   #replays: { wake(): void } | null = null
   readonly #client: Client
   readonly #link: SenderLink
-  readonly #services: SenderServices
+  readonly #deps: SenderDependencies
 
   /** @param resumed true if the client's session existed before this connection */
-  constructor(client: Client, output: WriteBuffer, link: SenderLink, services: SenderServices, resumed: boolean) {
+  constructor(client: Client, output: WriteBuffer, link: SenderLink, deps: SenderDependencies, resumed: boolean) {
     const { agreement, settings } = client.session
     const { version, clientReceiveMaximum, clientPacketBytesMax, clientTopicAliasMax } = agreement!
     this.version = version
@@ -81,11 +81,11 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     this.output = output
     this.traffic = client.traffic
     this.clientPacketBytesMax = clientPacketBytesMax
-    this.outputBytesMax = services.limits.outputBytesMax
+    this.outputBytesMax = deps.limits.outputBytesMax
     this.individual = clientTopicAliasMax > 0
     this.#client = client
     this.#link = link
-    this.#services = services
+    this.#deps = deps
     this.outbound = new Outbound({
       version,
       clientReceiveMaximum,
@@ -99,10 +99,10 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
       memory: output.memory,
       tenant: client.tenant,
       traffic: this.traffic,
-      repeats: services.table.repeats,
-      nowMs: services.nowMs,
+      repeats: deps.table.repeats,
+      nowMs: deps.nowMs,
       dropped: this.dropped.bind(this),
-      watch: services.events,
+      watch: deps.events,
       sent: this.#reportSent.bind(this),
       sender: this,
     })
@@ -124,9 +124,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
 
   get window(): WindowedDeliveries {
     const { isWindowStated } = this.#client.session.agreement!
-    this.load ??= new WindowedDeliveries(this.#services.clock, this.output.memory, isWindowStated, () =>
-      this.onDrained(),
-    )
+    this.load ??= new WindowedDeliveries(this.#deps.clock, this.output.memory, isWindowStated, () => this.onDrained())
     return this.load
   }
 
@@ -171,7 +169,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   reportWithheld(topic: string, qos: number): void {
-    const { events } = this.#services
+    const { events } = this.#deps
     if (events.messages) events.withhold(this.#client.tenant, this.clientId, topic, qos as QoS, this.whyWithheld(topic))
   }
 
@@ -219,7 +217,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   #deliverHeld(message: Message, target: LocalTarget): void {
-    const expirySeconds = remainingExpirySeconds(message, this.#services.clock.now())
+    const expirySeconds = remainingExpirySeconds(message, this.#deps.clock.now())
     if (expirySeconds === 0) return this.dropped(1, 'expired', message.topic, message.qos)
     const publication = new Publication()
     publication.fromMessage(message, expirySeconds)
@@ -237,7 +235,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   catchUp(): void {
-    this.#services.table.broadcasts?.catchUp(this.#client.tenant, this)
+    this.#deps.table.broadcasts?.catchUp(this.#client.tenant, this)
   }
 
   #copiesEach({ subscriptionIds }: LocalTarget): boolean {
@@ -277,17 +275,17 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   /** Reports that a shared subscription's message was dropped, because no member that was tried may receive it. */
   reportDenied(topic: string, qos: number): void {
     const rule = this.#client.session.identity?.permissions.whyWithheld?.(topic)
-    this.#services.events.drop('not-authorized', this.#client.tenant, this.clientId, topic, qos as QoS, 1, rule)
+    this.#deps.events.drop('not-authorized', this.#client.tenant, this.clientId, topic, qos as QoS, 1, rule)
   }
 
   #reportSent(packet: SentPacket): void {
-    this.#services.events.report('deliver.sent', this.#client.tenant, this.clientId, 0, packet)
+    this.#deps.events.report('deliver.sent', this.#client.tenant, this.clientId, 0, packet)
   }
 
   dropped(count: number, reason: DropReason | 'quota', topic: string, qos: number): void {
     this.#lostMessages += count
-    this.#services.counters.dropped[reason] += count
-    this.#services.events.drop(reason, this.#client.tenant, this.clientId, topic, qos as QoS, count)
+    this.#deps.counters.dropped[reason] += count
+    this.#deps.events.drop(reason, this.#client.tenant, this.clientId, topic, qos as QoS, count)
   }
 
   /** Ends a clean session whose queue is full, unless its policy drops messages. Returns true if it ends. */
@@ -296,7 +294,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     if (allowsGaps(this.#client.session.settings!)) return false
     this.#hasOverflowed = true
     const text = 'The queue of this clean session is full: read faster, or use a persistent session'
-    this.#services.defer(() => void this.#client.disconnect(REASON.QUOTA_EXCEEDED, text))
+    this.#deps.defer(() => void this.#client.disconnect(REASON.QUOTA_EXCEEDED, text))
     return true
   }
 
@@ -306,7 +304,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
 
   onAck({ type, packetId, reasonCode }: AckView): void {
     const { outbound } = this
-    const { events } = this.#services
+    const { events } = this.#deps
     const expected = outbound.expectedInstead(type, packetId)
     if (expected !== 0) {
       const reason = `Unexpected ${packetName(type)} for packet id ${packetId}: expected ${packetName(expected)}`
@@ -339,7 +337,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   /** Returns the stream that sends retained messages. The caller must begin a place in its order, which keeps it alive. */
   expectRetained(filters: SubscribedFilters): RetainedStream {
     if (this.#retained === null) {
-      this.#retained = new RetainedStream(this.#client, this, filters, this.#services)
+      this.#retained = new RetainedStream(this.#client, this, filters, this.#deps)
       this.outbound.onRoom = this.onDrained.bind(this)
     }
     return this.#retained
@@ -356,7 +354,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     this.load?.close()
     this.#reportBacklog()
     const unfinished = this.outbound.unfinished()
-    if (unfinished.length > 0) this.#services.defer(() => this.redeliverShared(unfinished))
+    if (unfinished.length > 0) this.#deps.defer(() => this.redeliverShared(unfinished))
   }
 
   /** Counts and logs the messages that end with a clean session. */
@@ -365,13 +363,13 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     const count = this.outbound.cleanBacklog
     if (count === 0) return
     const { tenant } = this.#client
-    this.#services.endedSessions.record({ tenant, clientId: this.clientId, reason: 'disconnected', count })
-    if (!this.#hasOverflowed) this.#services.events.drop('session-ended', tenant, this.clientId, '', 1, count)
+    this.#deps.endedSessions.record({ tenant, clientId: this.clientId, reason: 'disconnected', count })
+    if (!this.#hasOverflowed) this.#deps.events.drop('session-ended', tenant, this.clientId, '', 1, count)
   }
 
   /** Redelivers a clean session's unacknowledged shared-subscription messages to other members of the group. */
   redeliverShared(unfinished: readonly UnackedSharedMessage[]): void {
-    const { clock, router, events, stopping } = this.#services
+    const { clock, router, events, stopping } = this.#deps
     for (const each of unfinished) {
       const { topic, qos } = each.message
       const expirySeconds = remainingExpirySeconds(each.message, clock.now())

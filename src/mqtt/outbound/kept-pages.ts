@@ -1,4 +1,4 @@
-import type { Message } from '../../model/message.ts'
+import type { Message } from '../../domain/message.ts'
 import type { MemoryAccount } from '../memory/account.ts'
 import { isShared } from '../memory/kept-messages.ts'
 

@@ -1,9 +1,9 @@
 import type { Clock } from '../../base/time/clock.ts'
 import { hlcToMs } from '../../base/time/hlc.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import type { Message } from '../../domain/message.ts'
 import { HOLD_MS } from '../../kv/client/client.ts'
-import type { TenantId } from '../../model/ids.ts'
-import type { Message } from '../../model/message.ts'
 import { type OtherNodes, PendingWrites, RemoteBarrier } from '../../retain/index.ts'
 import { bytesCodec, CHANNEL, type RequestChannel } from '../../rpc/index.ts'
 

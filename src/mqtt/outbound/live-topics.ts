@@ -1,5 +1,5 @@
-import type { Message } from '../../model/message.ts'
-import { exceeds, THRESHOLD_DEFAULTS } from '../../model/thresholds.ts'
+import type { Message } from '../../domain/message.ts'
+import { exceeds, THRESHOLD_DEFAULTS } from '../../domain/thresholds.ts'
 
 export const LIVE_TOPICS_MAX = THRESHOLD_DEFAULTS.liveTopicsMax
 

@@ -1,11 +1,11 @@
 import { BrokerError, ERRORS } from '../../base/errors.ts'
+import type { Message, QoS } from '../../domain/message.ts'
+import { toQueueLimit } from '../../domain/queue-limits.ts'
+import { QueueFull } from '../../domain/refusals.ts'
+import { exceeds, reaches } from '../../domain/thresholds.ts'
 import { StorageWindow } from '../../inbox/index.ts'
-import type { Message, QoS } from '../../model/message.ts'
-import { toQueueLimit } from '../../model/queue-limits.ts'
-import { QueueFull } from '../../model/refusals.ts'
-import { exceeds, reaches } from '../../model/thresholds.ts'
 import type { Client } from '../connection/client-info.ts'
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 import { retryDelayMs } from './retained-scan.ts'
 
 /** The number of waiting messages follows the client's acknowledgements, from this up to `queuedRetainedMessagesMax`. */
@@ -49,7 +49,7 @@ interface Listener<Job> {
  */
 export class QueuedRetained<Job> {
   readonly #client: Client
-  readonly #services: Services<'clock' | 'inbox' | 'router'>
+  readonly #deps: Dependencies<'clock' | 'inbox' | 'router'>
   readonly #window = new StorageWindow()
   readonly #listener: Listener<Job>
   /** In queue order. */
@@ -63,9 +63,9 @@ export class QueuedRetained<Job> {
   #retrying = 0
   #isWaitingForTurn = false
 
-  constructor(client: Client, services: Services<'clock' | 'inbox' | 'router'>, listener: Listener<Job>) {
+  constructor(client: Client, deps: Dependencies<'clock' | 'inbox' | 'router'>, listener: Listener<Job>) {
     this.#client = client
-    this.#services = services
+    this.#deps = deps
     this.#earlierUpTo = client.owner?.tailAtAttach ?? 0
     this.#listener = listener
   }
@@ -86,13 +86,13 @@ export class QueuedRetained<Job> {
     this.#queued.push(queued)
     this.#bytes += queued.bytes
     this.#others = { messages: 0, bytes: 0 }
-    const { clock, router } = this.#services
+    const { clock, router } = this.#deps
     const beganMs = clock.monotonic()
     const { tenant, inbox, incarnation } = this.#client.owner!
     const targets = [{ inbox, incarnation, qos, retain: true, standing: true, subscriptionIds: ids }]
     const writes = writesOf(message)
     if (writes > 0) router.heavy.add(tenant, writes)
-    this.#services.inbox.insert(tenant, { message, targets, dedup: null, allowance: 'reserve' }, (error, results) => {
+    this.#deps.inbox.insert(tenant, { message, targets, dedup: null, allowance: 'reserve' }, (error, results) => {
       if (writes > 0) router.heavy.remove(tenant, writes)
       this.#window.committed(clock.monotonic() - beganMs)
       const at = results?.[0] === 'ok' ? -1 : this.#queued.indexOf(queued)
@@ -122,7 +122,7 @@ export class QueuedRetained<Job> {
   }
 
   acknowledged(): void {
-    this.#window.consumed(1, this.#services.clock.monotonic())
+    this.#window.consumed(1, this.#deps.clock.monotonic())
   }
 
   otherArrived(message: Message): void {
@@ -137,7 +137,7 @@ export class QueuedRetained<Job> {
     const [messages, bytes] = [toQueueLimit(queueMessagesMax) * QUEUE_SHARE, toQueueLimit(queueBytesMax) * QUEUE_SHARE]
     if (this.#others.messages >= messages || this.#others.bytes >= bytes) return true
     if (reaches('queuedRetainedMessagesMax', length)) return false
-    const window = this.#window.size(this.#services.clock.monotonic()) * WINDOW_SHARE
+    const window = this.#window.size(this.#deps.clock.monotonic()) * WINDOW_SHARE
     const lengthMin = this.#others.messages > 0 ? BEHIND_OTHERS_MAX : MESSAGES_MIN
     if (length >= Math.min(Math.max(lengthMin, window), messages)) return false
     const totalBytes = this.#bytes + bytesOf(message)
@@ -146,7 +146,7 @@ export class QueuedRetained<Job> {
 
   /** Large messages take turns, because the tenant's sessions could otherwise fill their range's queue. */
   #hasWriteTurn(): boolean {
-    const { heavy } = this.#services.router
+    const { heavy } = this.#deps.router
     if (!heavy.isFull(this.#client.tenant)) return true
     if (this.#isWaitingForTurn) return false
     this.#isWaitingForTurn = true
@@ -163,7 +163,7 @@ export class QueuedRetained<Job> {
     if (!isUnapplied) return this.#listener.lost(copy.job, error)
     if (failures === 1) this.#listener.delayed(copy.job, error)
     this.#retrying++
-    this.#services.clock.after(retryDelayMs(failures), () => {
+    this.#deps.clock.after(retryDelayMs(failures), () => {
       this.#retrying--
       if (this.#listener.isDue(copy)) this.add(copy, failures)
       else this.#listener.lost(copy.job, 'obsolete')

@@ -9,14 +9,14 @@
 import type { Step } from '../../base/scheduling/scheduler.ts'
 import { type CivilMs, toCivilMicros, whenCivilSettled } from '../../base/time/civil-time.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import type { TenantId } from '../../model/ids.ts'
-import { NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../model/message.ts'
-import { withCurrentTopic } from '../../model/presence.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import { NO_EXPIRY, type QoS, remainingExpirySeconds } from '../../domain/message.ts'
+import { withCurrentTopic } from '../../domain/presence.ts'
 import { type StreamReader, type StreamRecord, stampOf, type TakenRecord } from '../../stream/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { WriteBuffer } from '../connection/write-buffer.ts'
+import type { Dependencies } from '../dependencies.ts'
 import { Publication } from '../routing/publication.ts'
-import type { Services } from '../services.ts'
 import type { Outbound } from '../session/outbound.ts'
 
 /** Maximum unacknowledged records of one client. It leaves packet ids for the client's other messages. */
@@ -33,7 +33,7 @@ const TS_HEAD = Buffer.from('\x26\0\x02ts\0', 'latin1')
 /** The longest string that MQTT can encode. */
 const TOPIC_BYTES_MAX = 65_535
 
-export type ReplayServices = Services<'clock' | 'scheduler'>
+export type ReplayDependencies = Dependencies<'clock' | 'scheduler'>
 
 /** One stream subscription, as the sender sees it. */
 export interface Replay {
@@ -65,26 +65,26 @@ export class ReplaySender implements Step {
   readonly #client: Client
   readonly #target: ReplayTarget
   readonly #replays: ReadonlyMap<string, Replay>
-  readonly #services: ReplayServices
+  readonly #deps: ReplayDependencies
   #inFlight = 0
   /** Counts the records sent. It selects the subscription that is served first, so that they take turns. */
   #turn = 0
   #isScheduled = false
   #hasTimer = false
 
-  constructor(client: Client, target: ReplayTarget, replays: ReadonlyMap<string, Replay>, services: ReplayServices) {
+  constructor(client: Client, target: ReplayTarget, replays: ReadonlyMap<string, Replay>, deps: ReplayDependencies) {
     this.tenant = client.tenant
     this.#client = client
     this.#target = target
     this.#replays = replays
-    this.#services = services
+    this.#deps = deps
   }
 
   /** Called when a reader has records again, or the client has capacity for more. */
   wake(): void {
     if (this.#isScheduled) return
     this.#isScheduled = true
-    this.#services.scheduler.add('background', this)
+    this.#deps.scheduler.add('background', this)
   }
 
   /** Sends a bounded number of records. */
@@ -93,7 +93,7 @@ export class ReplaySender implements Step {
     const { output } = this.#target
     // The position moves past a QoS 0 record when it is written, so none goes to output that may be discarded.
     if (this.#client.session.state !== 'open' || output.suspended || output.isLost) return
-    if (whenCivilSettled(this.#services.clock) !== null) return void this.#retryLater()
+    if (whenCivilSettled(this.#deps.clock) !== null) return void this.#retryLater()
     try {
       this.#sendSlice([...this.#replays.values()].filter((replay) => replay.isActive()))
     } catch (error) {
@@ -125,7 +125,7 @@ export class ReplaySender implements Step {
   /** Sends or skips a record. Returns false if it must wait. */
   #consume(replay: Replay, record: StreamRecord): boolean {
     const { outbound, output, outputBytesMax } = this.#target
-    const { clock } = this.#services
+    const { clock } = this.#deps
     const { options } = replay
     const { message } = record
     // A stored position may pass only what the client has acknowledged, so it needs a PUBACK for QoS 0 records too.
@@ -166,7 +166,7 @@ export class ReplaySender implements Step {
   #propertiesOf(record: StreamRecord): Uint8Array {
     const stamp = stampOf(record)
     const micros = stamp % 1_000
-    const digits = String(toCivilMicros(this.#services.clock, (stamp - micros) / 1_000) + micros)
+    const digits = String(toCivilMicros(this.#deps.clock, (stamp - micros) / 1_000) + micros)
     const { properties } = record.message
     const bytes = Buffer.allocUnsafe(properties.length + TS_HEAD.length + 1 + digits.length)
     bytes.set(properties)
@@ -180,7 +180,7 @@ export class ReplaySender implements Step {
   /** Compares microseconds, because during a slew a record's millisecond can begin and end within that of the start. */
   #isBeforeStart({ notBefore }: Replay, record: StreamRecord): boolean {
     if (notBefore === null) return false
-    return toCivilMicros(this.#services.clock, Math.floor(stampOf(record) / 1_000) + 1) <= notBefore * 1_000
+    return toCivilMicros(this.#deps.clock, Math.floor(stampOf(record) / 1_000) + 1) <= notBefore * 1_000
   }
 
   /** Uses only spare capacity of the tenant's delivery rate, because live messages are dropped or delayed above it. */
@@ -193,7 +193,7 @@ export class ReplaySender implements Step {
   #retryLater(): false {
     if (this.#hasTimer) return false
     this.#hasTimer = true
-    this.#services.clock.after(RETRY_MS, () => {
+    this.#deps.clock.after(RETRY_MS, () => {
       this.#hasTimer = false
       this.wake()
     })

@@ -1,5 +1,5 @@
-import type { Message } from '../../model/message.ts'
-import { crossed, exceeds, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
+import type { Message } from '../../domain/message.ts'
+import { crossed, exceeds, THRESHOLD_DEFAULTS, thresholds } from '../../domain/thresholds.ts'
 import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
 import type { MemoryAccount } from '../memory/account.ts'
 import { RETRY_DELAY_MS } from '../session/refusals.ts'

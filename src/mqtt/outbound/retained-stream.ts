@@ -3,17 +3,17 @@ import { BrokerError, errorMessage, isTemporary } from '../../base/errors.ts'
 import { sleep } from '../../base/time/clock.ts'
 import { hlcToMs } from '../../base/time/hlc.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
+import { FilterIndex } from '../../domain/filter-index.ts'
+import { type Message, messageBytes, type QoS, remainingExpirySeconds } from '../../domain/message.ts'
+import { crossed, thresholds } from '../../domain/thresholds.ts'
+import { isShared, topicMatches } from '../../domain/topic.ts'
 import { type Feed, type FeedEntry, StorageWindow, servingBoth } from '../../inbox/index.ts'
-import { FilterIndex } from '../../model/filter-index.ts'
-import { type Message, messageBytes, type QoS, remainingExpirySeconds } from '../../model/message.ts'
-import { crossed, thresholds } from '../../model/thresholds.ts'
-import { isShared, topicMatches } from '../../model/topic.ts'
 import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
 import type { RateQuota } from '../../tenant/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { WriteBuffer } from '../connection/write-buffer.ts'
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { Outbound } from '../session/outbound.ts'
 import { failureReason } from '../session/refusals.ts'
 import type { KeptPages } from './kept-pages.ts'
@@ -36,7 +36,9 @@ const JOB_BYTES = 500
 /** A read can finish without any I/O, so the stream yields after this many filters. */
 const FILTERS_PER_TURN = 64
 
-export type RetainedServices = Services<'clock' | 'defer' | 'events' | 'inbox' | 'retain' | 'router' | 'scheduler'>
+export type RetainedDependencies = Dependencies<
+  'clock' | 'defer' | 'events' | 'inbox' | 'retain' | 'router' | 'scheduler'
+>
 
 /** The sending side of a client's connection, to which retained messages are written. */
 export interface RetainedTarget {
@@ -103,7 +105,7 @@ export class RetainedStream {
   readonly #client: Client
   readonly #target: RetainedTarget
   readonly #filters: SubscribedFilters
-  readonly #services: RetainedServices
+  readonly #deps: RetainedDependencies
   readonly #live: SentLive
   readonly #queued: QueuedRetained<Job>
   readonly #window = new StorageWindow()
@@ -124,17 +126,17 @@ export class RetainedStream {
   #stopped = false
   #sleepers: (() => void)[] = []
 
-  constructor(client: Client, target: RetainedTarget, filters: SubscribedFilters, services: RetainedServices) {
+  constructor(client: Client, target: RetainedTarget, filters: SubscribedFilters, deps: RetainedDependencies) {
     this.#client = client
     this.#target = target
     this.#filters = filters
-    this.#services = services
+    this.#deps = deps
     const { memory } = target.output
     // The held messages are delivered in one turn, so they must fit into the output buffer and into the queue.
     const bytesMax = Math.min(target.outputBytesMax, memoryQueueBytesOf(client.session.settings!)) / 2
-    this.order = new SendOrder(services.clock, bytesMax, memory, (place, topics) => this.#holdsOthers(place, topics))
+    this.order = new SendOrder(deps.clock, bytesMax, memory, (place, topics) => this.#holdsOthers(place, topics))
     this.#live = new SentLive(memory)
-    this.#queued = new QueuedRetained<Job>(client, services, {
+    this.#queued = new QueuedRetained<Job>(client, deps, {
       wake: () => this.wake(),
       delayed: (job, error) => this.#report(job, error),
       isDue: ({ message, job }) => this.#isWanted(job) && !this.#isOld(message, job),
@@ -198,7 +200,7 @@ export class RetainedStream {
     this.pending.begin(filter)
     if (this.#behindBacklog.push(filter) === 1) {
       const passIfEmpty = () => this.#filters.hasBacklog || this.#backlogPassed()
-      queueMicrotask(() => this.#services.inbox.awaitQos0Turn(this.#client.owner!, passIfEmpty))
+      queueMicrotask(() => this.#deps.inbox.awaitQos0Turn(this.#client.owner!, passIfEmpty))
     }
     return place
   }
@@ -217,10 +219,10 @@ export class RetainedStream {
    */
   async matchesNothing(filter: string): Promise<boolean> {
     const { tenant, clientId, traffic } = this.#client
-    const page = await this.#services.retain.match(tenant, filter, FIRST_MESSAGE).catch(() => null)
+    const page = await this.#deps.retain.match(tenant, filter, FIRST_MESSAGE).catch(() => null)
     if (page === null || page.messages.length > 0 || page.next !== null) return false
     traffic.retainReads++
-    this.#services.events.report('retain.matched', tenant, clientId, 0, { filter, count: 0 })
+    this.#deps.events.report('retain.matched', tenant, clientId, 0, { filter, count: 0 })
     return true
   }
 
@@ -253,7 +255,7 @@ export class RetainedStream {
     const position = this.order.position(live)
     this.order.hold(live, position, content, () => {
       // A message that has expired is not sent, so it displaces no retained one.
-      if (typeof content === 'number' || live.dup || remainingExpirySeconds(content, this.#services.clock.now()) !== 0)
+      if (typeof content === 'number' || live.dup || remainingExpirySeconds(content, this.#deps.clock.now()) !== 0)
         this.#noteLive(live, position)
       send()
     })
@@ -377,7 +379,7 @@ export class RetainedStream {
         this.#failed(job, error)
       }
       this.#endRead(job, 'read')
-      if (finished % FILTERS_PER_TURN === 0) await this.#services.scheduler.turn('background', this.#client.tenant)
+      if (finished % FILTERS_PER_TURN === 0) await this.#deps.scheduler.turn('background', this.#client.tenant)
       if (this.#stopped) return
     }
     this.#current = null
@@ -386,7 +388,7 @@ export class RetainedStream {
 
   async #stream(job: Job): Promise<void> {
     const { tenant, clientId, traffic, persistent } = this.#client
-    const { clock, events, scheduler } = this.#services
+    const { clock, events, scheduler } = this.#deps
     traffic.retainReads++
     const scan = this.#scanOf(job)
     let count = 0
@@ -430,7 +432,7 @@ export class RetainedStream {
   }
 
   async #readPage(job: Job, request: RetainPageRequest, pages: KeptPages): Promise<RetainPage> {
-    const { clock, retain } = this.#services
+    const { clock, retain } = this.#deps
     for (let failures = 1; this.#isWanted(job); failures++) {
       try {
         const beganMs = clock.monotonic()
@@ -453,7 +455,7 @@ export class RetainedStream {
   /** Resolves when no live message that was routed before these can follow them. Null if there is nothing to wait for. */
   #earlierMessages(messages: readonly Message[], { options, place }: Job): Promise<unknown> | null {
     const { tenant, persistent, owner } = this.#client
-    const { router, inbox } = this.#services
+    const { router, inbox } = this.#deps
     const arrived = router.liveBarrier.arrived(tenant, messages, persistent ? 'persistent' : 'clean')
     if (!persistent || messages.length === 0) return arrived
     // At QoS 1 and 2, the session's queue keeps the order. At QoS 0, the message bypasses the queue. After a resume, the
@@ -490,7 +492,7 @@ export class RetainedStream {
   #report({ filter }: Job, error: unknown): void {
     const { tenant, clientId } = this.#client
     const message = errorMessage(error)
-    this.#services.events.report('retain.failed', tenant, clientId, 0, { reason: 'match', topic: filter, message })
+    this.#deps.events.report('retain.failed', tenant, clientId, 0, { reason: 'match', topic: filter, message })
   }
 
   // Sending
@@ -564,14 +566,14 @@ export class RetainedStream {
 
   #countSent(): void {
     this.order.retainedSent++
-    this.#window.consumed(1, this.#services.clock.monotonic())
+    this.#window.consumed(1, this.#deps.clock.monotonic())
   }
 
   #waitForCapacity(): Promise<void> {
     return new Promise((resolve) => {
       this.#sleepers.push(resolve)
       // The buffered output is flushed at the end of this event loop turn, without a drain event.
-      if (this.#target.output.queued) this.#services.defer(() => this.wake())
+      if (this.#target.output.queued) this.#deps.defer(() => this.wake())
     })
   }
 

@@ -9,9 +9,9 @@
  */
 
 import type { Clock } from '../../base/time/clock.ts'
-import { FilterIndex } from '../../model/filter-index.ts'
-import { type Message, messageBytes } from '../../model/message.ts'
-import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../model/thresholds.ts'
+import { FilterIndex } from '../../domain/filter-index.ts'
+import { type Message, messageBytes } from '../../domain/message.ts'
+import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../domain/thresholds.ts'
 import type { MemoryAccount } from '../memory/account.ts'
 
 /** Maximum wait of a held message of another subscription than the one whose retained messages are being sent. */

@@ -1,5 +1,5 @@
-import type { Message } from '../../model/message.ts'
-import { thresholds } from '../../model/thresholds.ts'
+import type { Message } from '../../domain/message.ts'
+import { thresholds } from '../../domain/thresholds.ts'
 import type { MemoryAccount } from '../memory/account.ts'
 import { LiveTopics } from './live-topics.ts'
 import type { Ordered, Place } from './send-order.ts'

@@ -1,14 +1,14 @@
+import { keepsOrder } from '../../domain/group-order.ts'
 import type { GroupKey } from '../../inbox/index.ts'
-import { keepsOrder } from '../../model/group-order.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { ClientSender } from './client-sender.ts'
 
 /** Interval between checks of whether a member of a shared subscription has acknowledged any message. */
 const CHECK_INTERVAL_MS = 1_000
 
-export type AckTimeoutServices = Services<'clock' | 'dist' | 'inbox' | 'log' | 'node' | 'table'>
+export type AckTimeoutDependencies = Dependencies<'clock' | 'dist' | 'inbox' | 'log' | 'node' | 'table'>
 
 /** Returns for how many ms a member of the group may be silent before others get its messages. 0 means no limit. */
 export function silenceMsOf(group: GroupKey, settings: TenantSettings): number {
@@ -25,7 +25,7 @@ export class SharedAckTimeout {
   readonly #client: ClientInfo
   readonly #reads: { readonly paused: boolean }
   readonly #sender: ClientSender
-  readonly #services: AckTimeoutServices
+  readonly #deps: AckTimeoutDependencies
   readonly #groups: () => GroupKey[]
   #acknowledged = 0
   #sinceMs: number
@@ -37,15 +37,15 @@ export class SharedAckTimeout {
     client: ClientInfo,
     reads: { readonly paused: boolean },
     sender: ClientSender,
-    services: AckTimeoutServices,
+    deps: AckTimeoutDependencies,
     groups: () => GroupKey[],
   ) {
     this.#client = client
     this.#reads = reads
     this.#sender = sender
-    this.#services = services
+    this.#deps = deps
     this.#groups = groups
-    this.#sinceMs = services.clock.monotonic()
+    this.#sinceMs = deps.clock.monotonic()
     this.#stop = this.#scheduleCheck()
   }
 
@@ -54,7 +54,7 @@ export class SharedAckTimeout {
   }
 
   #scheduleCheck(): () => void {
-    return this.#services.clock.after(CHECK_INTERVAL_MS, () => {
+    return this.#deps.clock.after(CHECK_INTERVAL_MS, () => {
       this.#stop = this.#scheduleCheck()
       this.#check()
     })
@@ -63,7 +63,7 @@ export class SharedAckTimeout {
   #check(): void {
     const { session } = this.#client
     const { acknowledged, inFlight } = this.#sender.outbound
-    const nowMs = this.#services.clock.monotonic()
+    const nowMs = this.#deps.clock.monotonic()
     // Time during which reads from the client are paused does not count towards the acknowledgement timeout, because
     // the broker could not have seen an acknowledgement.
     if (inFlight === 0 || this.#reads.paused || acknowledged !== this.#acknowledged) this.#sinceMs = nowMs
@@ -79,7 +79,7 @@ export class SharedAckTimeout {
       // An unordered group takes the member back as a last resort in every other period, because it may only have
       // omitted a PUBACK.
       if (keepsOrder(group, session.settings!) ? timeouts > 0 : timeouts % 2 === 1) overdue.push(group)
-      else this.#services.table.setSuspended(group, this.#sender, false)
+      else this.#deps.table.setSuspended(group, this.#sender, false)
     }
     if (overdue.length > 0) void this.#suspend(overdue, acknowledged)
   }
@@ -93,13 +93,13 @@ export class SharedAckTimeout {
     const withOthers = await Promise.all(overdue.map(async (group) => ((await this.#hasOthers(group)) ? [group] : [])))
     const groups = withOthers.flat()
     if (groups.length === 0 || session.state !== 'open' || this.#sender.outbound.acknowledged > acknowledged) return
-    for (const group of groups) this.#services.table.setSuspended(group, this.#sender, true)
+    for (const group of groups) this.#deps.table.setSuspended(group, this.#sender, true)
     const unfinished = this.#sender.outbound.unfinished((group) => groups.some((each) => isSame(each, group)))
     if (!this.#isSilent) {
       const text = groups.some((group) => keepsOrder(group, session.settings!))
         ? 'Member of an ordered shared subscription is not acknowledging: sending its messages to other members until it does'
         : 'Acknowledgement timeout: returning messages to their shared subscription'
-      this.#services.log.info({ tenant, clientId, messages: unfinished.length }, text)
+      this.#deps.log.info({ tenant, clientId, messages: unfinished.length }, text)
     }
     this.#isSilent = true
     this.#sender.redeliverShared(unfinished)
@@ -110,7 +110,7 @@ export class SharedAckTimeout {
 
   #reinstate(): void {
     this.#isSilent = false
-    for (const group of this.#groups()) this.#services.table.setSuspended(group, this.#sender, false)
+    for (const group of this.#groups()) this.#deps.table.setSuspended(group, this.#sender, false)
   }
 
   /**
@@ -119,7 +119,7 @@ export class SharedAckTimeout {
    */
   async #hasOthers(key: GroupKey): Promise<boolean> {
     const { tenant } = this.#client
-    const { table, dist, inbox, node } = this.#services
+    const { table, dist, inbox, node } = this.#deps
     const { group, filter, ordered } = key
     const here = table.group(tenant, group, filter, ordered)
     if (here?.members.some(({ subscriber }) => subscriber !== this.#sender && !here.suspended.has(subscriber)))

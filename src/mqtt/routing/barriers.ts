@@ -1,6 +1,6 @@
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { HealthReason } from '../../cluster/health.ts'
-import { topicMatches } from '../../model/topic.ts'
+import { topicMatches } from '../../domain/topic.ts'
 import { TenantStates } from '../../tenant/index.ts'
 
 const KINDS = ['restore', 'configuration'] as const

@@ -2,10 +2,10 @@
 
 import type { BrokerError } from '../../base/errors.ts'
 import type { MatchedGroup, MatchedPlugin, TopicEntry } from '../../dist/index.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import { type Message, messageBytes } from '../../domain/message.ts'
+import { isOverQuota, QueueFull } from '../../domain/refusals.ts'
 import type { WriteWindow } from '../../kv/flow/write-window.ts'
-import type { TenantId } from '../../model/ids.ts'
-import { type Message, messageBytes } from '../../model/message.ts'
-import { isOverQuota, QueueFull } from '../../model/refusals.ts'
 import type { SubBrokerDispatcher } from '../../plugin/index.ts'
 import type { LiveBarrier } from '../outbound/live-barrier.ts'
 import type { SessionBroadcasts } from './broadcast/session-broadcasts.ts'

@@ -1,4 +1,4 @@
-import type { Message } from '../../model/message.ts'
+import type { Message } from '../../domain/message.ts'
 import type { ReservedPrefix, TopicPrefix } from './rows.ts'
 
 export function ownerOf(prefix: TopicPrefix | null): ReservedPrefix['owner'] {

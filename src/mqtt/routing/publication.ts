@@ -8,8 +8,8 @@
 
 import { Buffer } from 'node:buffer'
 import { utf8Length, writeUtf8 } from '../../base/bytes/utf8.ts'
+import { type Message, NO_BYTES, NO_EXPIRY, type QoS, setWithdrawal } from '../../domain/message.ts'
 import type { Identity } from '../../inbox/index.ts'
-import { type Message, NO_BYTES, NO_EXPIRY, type QoS, setWithdrawal } from '../../model/message.ts'
 import {
   copyBytes,
   forwardProperties,

@@ -1,4 +1,4 @@
-import type { QoS } from '../../model/message.ts'
+import type { QoS } from '../../domain/message.ts'
 import type { Permissions, PublishDecision } from '../../plugin/index.ts'
 
 /** Maximum number of authorized topics that are cached per connection and QoS. */

@@ -1,8 +1,8 @@
 /** The rows that services add to the publish stage: topic prefixes, rules and kinds of receivers. */
 import type { BrokerError } from '../../base/errors.ts'
 import type { TopicEntry } from '../../dist/index.ts'
-import type { TenantId } from '../../model/ids.ts'
-import type { Message } from '../../model/message.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import type { Message } from '../../domain/message.ts'
 import type { Permissions } from '../../plugin/index.ts'
 import type { OriginName } from './origins.ts'
 import type { Publication } from './publication.ts'

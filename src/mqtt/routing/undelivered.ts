@@ -2,10 +2,10 @@
 
 import type { Logger } from '../../base/logging.ts'
 import type { Dist, Route, TopicEntry } from '../../dist/index.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import type { Message } from '../../domain/message.ts'
 import { type EventBus, eventFailureReason } from '../../events/index.ts'
 import type { InsertTarget } from '../../inbox/index.ts'
-import type { TenantId } from '../../model/ids.ts'
-import type { Message } from '../../model/message.ts'
 
 /**
  * Reports a failed write of `count` copies. If the publisher is waiting for the result, it gets the error and can

@@ -1,4 +1,4 @@
-import { type Message, NO_BYTES } from '../../model/message.ts'
+import { type Message, NO_BYTES } from '../../domain/message.ts'
 import type { PublicationSource } from '../routing/publication.ts'
 
 /** A copy of a message whose payload may be truncated. */

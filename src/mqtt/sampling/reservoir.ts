@@ -1,5 +1,5 @@
 import type { Random } from '../../base/time/clock.ts'
-import { topicMatches } from '../../model/topic.ts'
+import { topicMatches } from '../../domain/topic.ts'
 import type { PublicationSource } from '../routing/publication.ts'
 import { type Excerpt, excerptOf } from './excerpt.ts'
 

@@ -1,7 +1,7 @@
 import { heapCapacity } from '../../base/collections/capacity.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import { FairPool, remoteHolder, type Share } from '../../rpc/access/fair-pool.ts'
 import type { MessageTap } from '../routing/dispatcher.ts'
 import type { PublicationSource } from '../routing/publication.ts'

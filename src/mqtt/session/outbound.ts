@@ -12,11 +12,11 @@
  */
 
 import { Fifo } from '../../base/collections/fifo.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import type { QoS } from '../../domain/message.ts'
+import { isWithdrawn, type Message, NO_BYTES, NO_EXPIRY, remainingExpirySeconds } from '../../domain/message.ts'
+import { isPresenceTopic, withCurrentTopic } from '../../domain/presence.ts'
 import type { Feed, FeedEntry, GroupKey, RepeatFilter, SentStates } from '../../inbox/index.ts'
-import type { TenantId } from '../../model/ids.ts'
-import type { QoS } from '../../model/message.ts'
-import { isWithdrawn, type Message, NO_BYTES, NO_EXPIRY, remainingExpirySeconds } from '../../model/message.ts'
-import { isPresenceTopic, withCurrentTopic } from '../../model/presence.ts'
 import {
   BurstCopier,
   PACKET,

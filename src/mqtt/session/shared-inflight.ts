@@ -1,6 +1,6 @@
 import { BrokerError, ERRORS } from '../../base/errors.ts'
+import type { Message } from '../../domain/message.ts'
 import type { GroupKey } from '../../inbox/index.ts'
-import type { Message } from '../../model/message.ts'
 import type { MemoryAccount } from '../memory/account.ts'
 
 /** A shared-subscription message that was assigned to a member of the group and that the member did not acknowledge. */

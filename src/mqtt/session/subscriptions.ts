@@ -1,5 +1,5 @@
-import type { QoS } from '../../model/message.ts'
-import { hasWildcard, isShared } from '../../model/topic.ts'
+import type { QoS } from '../../domain/message.ts'
+import { hasWildcard, isShared } from '../../domain/topic.ts'
 import type { SubscribeDecision, TenantSettings } from '../../plugin/index.ts'
 import { STREAM_PREFIX } from '../../stream/index.ts'
 import {

@@ -1,4 +1,4 @@
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 
 /**
  * A connected client whose access can be checked again after users, ACL rules, bans or certificate revocation lists
@@ -17,19 +17,19 @@ interface AclSubject {
  */
 export class AclRevocation {
   readonly #connections: Iterable<AclSubject>
-  readonly #services: Services<'auth' | 'exclusions' | 'scheduler'>
+  readonly #deps: Dependencies<'auth' | 'exclusions' | 'scheduler'>
   #generation: number
   #exclusionsGeneration: number
   /** Whether a tenant's rules have changed since the last scan began. */
   #hasChanged: ((tenant: string) => boolean) | undefined
   #isScanning = false
 
-  constructor(connections: Iterable<AclSubject>, services: Services<'auth' | 'exclusions' | 'scheduler'>) {
+  constructor(connections: Iterable<AclSubject>, deps: Dependencies<'auth' | 'exclusions' | 'scheduler'>) {
     this.#connections = connections
-    this.#services = services
-    this.#generation = services.auth.generation
-    this.#hasChanged = services.auth.trackChanges?.()
-    this.#exclusionsGeneration = services.exclusions.generation
+    this.#deps = deps
+    this.#generation = deps.auth.generation
+    this.#hasChanged = deps.auth.trackChanges?.()
+    this.#exclusionsGeneration = deps.exclusions.generation
   }
 
   /**
@@ -37,8 +37,8 @@ export class AclRevocation {
    * is finished first: if it started again, frequent changes could keep it from ever reaching the last connections.
    */
   check(): void {
-    const { generation } = this.#services.auth
-    const exclusionsGeneration = this.#services.exclusions.generation
+    const { generation } = this.#deps.auth
+    const exclusionsGeneration = this.#deps.exclusions.generation
     // Rechecking the ACL costs much more than checking only for bans and revoked certificates.
     const checksAcl = generation !== this.#generation
     if (this.#isScanning || (!checksAcl && exclusionsGeneration === this.#exclusionsGeneration)) return
@@ -46,12 +46,12 @@ export class AclRevocation {
     this.#generation = generation
     this.#isScanning = true
     const hasChanged = this.#hasChanged ?? (() => true)
-    this.#hasChanged = this.#services.auth.trackChanges?.()
+    this.#hasChanged = this.#deps.auth.trackChanges?.()
     const enforce = (connection: AclSubject) => {
       connection.enforceExclusions()
       if (checksAcl && hasChanged(connection.tenant)) connection.enforceAcl()
     }
-    void this.#services.scheduler.forEach('', this.#connections, enforce).then(() => {
+    void this.#deps.scheduler.forEach('', this.#connections, enforce).then(() => {
       this.#isScanning = false
       this.check()
     })

@@ -1,11 +1,11 @@
+import type { TenantId } from '../../domain/ids.ts'
+import type { QoS } from '../../domain/message.ts'
+import { parseSharedFilter } from '../../domain/topic.ts'
 import type { DeclaredGroups } from '../../inbox/index.ts'
-import type { TenantId } from '../../model/ids.ts'
-import type { QoS } from '../../model/message.ts'
-import { parseSharedFilter } from '../../model/topic.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { FilterRequest } from '../session/effects.ts'
 
 /** Minimum interval between equal warnings about one group, because all its workers usually make the same mistake. */
@@ -34,7 +34,7 @@ export function groupQosProblem(
 export function checkDeclaredGroup(
   request: FilterRequest,
   { tenant, clientId, session }: Pick<ClientInfo, 'tenant' | 'clientId' | 'session'>,
-  { inbox: { declared }, clock, log }: Services<'inbox' | 'clock' | 'log'>,
+  { inbox: { declared }, clock, log }: Dependencies<'inbox' | 'clock' | 'log'>,
 ): FilterRequest {
   const shared = request.refusal === 0 ? parseSharedFilter(request.filter) : null
   const filter = shared === null ? undefined : declared.filterOf(tenant, shared.group)

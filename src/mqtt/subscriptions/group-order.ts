@@ -1,5 +1,5 @@
+import { BY_PUBLISHER, keepsOrder, orderOf } from '../../domain/group-order.ts'
 import type { FeedOptions, GroupKey, Inbox } from '../../inbox/index.ts'
-import { BY_PUBLISHER, keepsOrder, orderOf } from '../../model/group-order.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
 import { silenceMsOf } from '../outbound/shared-ack-timeout.ts'

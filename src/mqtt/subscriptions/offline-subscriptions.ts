@@ -17,7 +17,7 @@ import {
   locateStream,
   namesStream,
   STREAM_SUBSCRIPTIONS_MAX,
-  type StreamRequestServices,
+  type StreamRequestDependencies,
   streamOptions,
 } from './stream-requests.ts'
 import { claimPersistent } from './subscriptions.ts'
@@ -29,7 +29,7 @@ export type StoredSession = Pick<InboxHead, 'tenant' | 'inbox' | 'incarnation'>
  * the call fails with CONFLICT. The caller must then make the change through the client's live connection instead.
  */
 export class StoredSubscriptions {
-  readonly #streamServices: StreamRequestServices
+  readonly #streamServices: StreamRequestDependencies
   readonly #inbox: Inbox
   readonly #routes: SessionRoutes
   readonly #settings: SettingsSource
@@ -37,7 +37,7 @@ export class StoredSubscriptions {
   readonly #memory: SubscriptionMemory
 
   constructor(
-    parts: StreamRequestServices & {
+    parts: StreamRequestDependencies & {
       inbox: Inbox
       routes: SessionRoutes
       settings: SettingsSource

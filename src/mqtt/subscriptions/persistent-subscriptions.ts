@@ -1,5 +1,6 @@
 import { BrokerError, isTemporary } from '../../base/errors.ts'
 import { type SubscriptionOptions, sameOptions } from '../../dist/index.ts'
+import { isShared, parseSharedFilter } from '../../domain/topic.ts'
 import {
   type Feed,
   type FeedEntry,
@@ -9,14 +10,13 @@ import {
   owedRetainedOf,
   type SessionHandle,
 } from '../../inbox/index.ts'
-import { isShared, parseSharedFilter } from '../../model/topic.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client, ClientCloser } from '../connection/client-info.ts'
+import type { Dependencies } from '../dependencies.ts'
 import { NO_MEMORY } from '../memory/subscription-memory.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
 import type { Place } from '../outbound/send-order.ts'
 import { packetLimitOf } from '../routing/groups/packet-limit.ts'
-import type { Services } from '../services.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 import { getsRetained } from '../session/subscriptions.ts'
@@ -52,7 +52,7 @@ interface Lookup {
   earlierUpTo: number | null
 }
 
-export type PersistentServices = Services<'clock' | 'events' | 'inbox' | 'log' | 'routes' | 'table'>
+export type PersistentDependencies = Dependencies<'clock' | 'events' | 'inbox' | 'log' | 'routes' | 'table'>
 
 /**
  * The subscriptions of a persistent session. Each is saved in the session store and added to the routing table. This
@@ -61,7 +61,7 @@ export type PersistentServices = Services<'clock' | 'events' | 'inbox' | 'log' |
 export class PersistentSubscriptions implements Subscriptions {
   readonly #client: Client
   readonly #sender: ClientSender
-  readonly #services: PersistentServices
+  readonly #deps: PersistentDependencies
   readonly #owner: SessionHandle
   /** The session's subscription options by topic filter. They are needed to remove a filter from the routing table. */
   readonly #filters: FilterMap<Entry>
@@ -92,16 +92,16 @@ export class PersistentSubscriptions implements Subscriptions {
   constructor(
     client: Client,
     sender: ClientSender,
-    services: PersistentServices,
+    deps: PersistentDependencies,
     subscriptions: readonly InboxSubscription[],
   ) {
     this.#client = client
     this.#sender = sender
-    this.#services = services
+    this.#deps = deps
     this.#owner = client.owner!
-    this.#filters = new FilterMap(services.table.memory, client)
+    this.#filters = new FilterMap(deps.table.memory, client)
     this.#hasSubscribed = subscriptions.length > 0
-    this.#feed = this.#services.inbox.open(this.#owner, new ClientFeedOptions(client, sender), {
+    this.#feed = this.#deps.inbox.open(this.#owner, new ClientFeedOptions(client, sender), {
       entries: (entries) => this.#deliver(this.#feed, entries),
       resumed: (entries) => this.#send(entries),
       lost: (reason) => closeForLostSession(this.#client, reason),
@@ -142,7 +142,7 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   confirm(filter: string): void {
-    this.#services.inbox.confirm(this.#owner, [filter])
+    this.#deps.inbox.confirm(this.#owner, [filter])
     this.#isConfirming = true
   }
 
@@ -168,7 +168,7 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   settingsChanged(): void {
-    const { routes } = this.#services
+    const { routes } = this.#deps
     for (const [filter, feed] of this.#groups ?? []) {
       void routes.renewLimits(this.#owner, filter, this.#filters.get(filter)!.options)
       feed.renew?.()
@@ -201,7 +201,7 @@ export class PersistentSubscriptions implements Subscriptions {
   #isRepeated({ filter, options, refusal }: FilterRequest): boolean {
     const entry = this.#filters.get(filter)
     if (refusal !== 0 || entry?.state !== 'resumed' || isShared(filter)) return false
-    return sameOptions(entry.options, options) && this.#services.routes.has(this.#owner, filter, options)
+    return sameOptions(entry.options, options) && this.#deps.routes.has(this.#owner, filter, options)
   }
 
   /**
@@ -210,7 +210,7 @@ export class PersistentSubscriptions implements Subscriptions {
    */
   async #repeat(request: FilterRequest, place: Place | undefined): Promise<FilterOutcome> {
     const { filter, options } = request
-    const { clock } = this.#services
+    const { clock } = this.#deps
     const beganMs = clock.monotonic()
     const outcome: FilterOutcome = { request, refusal: 0, fresh: false }
     if (options.qos > 0 && getsRetained(request, false)) {
@@ -235,7 +235,7 @@ export class PersistentSubscriptions implements Subscriptions {
     if (entry.state !== 'checking') return
     entry.state = 'changed'
     const { options } = entry
-    entry.stored = this.#services.inbox.subscribe(this.#owner, [{ filter, options, pending: true, retainHandling: 0 }])
+    entry.stored = this.#deps.inbox.subscribe(this.#owner, [{ filter, options, pending: true, retainHandling: 0 }])
     // `#repeat` reports a failure after its read.
     entry.stored.catch(() => {})
   }
@@ -259,7 +259,7 @@ export class PersistentSubscriptions implements Subscriptions {
     const lookup: Lookup = { places: [], earlierUpTo: null }
     this.#lookup = lookup
     queueMicrotask(() => (this.#lookup = null))
-    this.#services.inbox.awaitQos0Turn(this.#owner, (earlierUpTo) => {
+    this.#deps.inbox.awaitQos0Turn(this.#owner, (earlierUpTo) => {
       lookup.earlierUpTo = earlierUpTo
       for (const place of lookup.places) order.locate(place, earlierUpTo)
     })
@@ -279,7 +279,7 @@ export class PersistentSubscriptions implements Subscriptions {
     const filters = requests.map((request) => this.#withinQuota(request))
     const claimedBytes = this.#claimedBytes - claimedBefore
     const { traffic } = this.#client
-    const { clock } = this.#services
+    const { clock } = this.#deps
     const beganMs = clock.monotonic()
     const accepted = filters.filter(({ refusal }) => refusal === 0)
     for (const { filter } of accepted) this.#markChanged(filter)
@@ -312,7 +312,7 @@ export class PersistentSubscriptions implements Subscriptions {
    * would resolve one microtask later. That delay could let a following UNSUBSCRIBE overtake this SUBSCRIBE.
    */
   #store(subscriptions: readonly InboxSubscription[], claimedBytes: number) {
-    const stored = this.#services.inbox.subscribe(this.#owner, subscriptions)
+    const stored = this.#deps.inbox.subscribe(this.#owner, subscriptions)
     const release = () => this.#claim(-claimedBytes)
     stored.then(release, release)
     return stored
@@ -328,7 +328,7 @@ export class PersistentSubscriptions implements Subscriptions {
     const bytes = Buffer.byteLength(request.filter)
     const totalBytes = this.#filters.bytes + this.#claimedBytes + bytes
     const fits = totalBytes <= filterBytesPerSessionMax
-    if (fits && !this.#services.table.memory.admits(this.#client.tenant, totalBytes))
+    if (fits && !this.#deps.table.memory.admits(this.#client.tenant, totalBytes))
       return { ...request, refusal: REASON.QUOTA_EXCEEDED, reason: NO_MEMORY }
     if (!fits || !claimPersistent(this.#client.quota, request.filter)) {
       return { ...request, refusal: REASON.QUOTA_EXCEEDED }
@@ -340,12 +340,12 @@ export class PersistentSubscriptions implements Subscriptions {
   /** Counts filters that are being stored. Each will be in the routing table too. */
   #claim(bytes: number): void {
     this.#claimedBytes += bytes
-    this.#services.table.memory.charge(this.#client.tenant, 2 * bytes)
+    this.#deps.table.memory.charge(this.#client.tenant, 2 * bytes)
   }
 
   async #unsubscribe(filters: readonly string[]): Promise<boolean[]> {
     for (const filter of filters) this.#markChanged(filter)
-    const known = await this.#services.inbox.unsubscribe(this.#owner, filters)
+    const known = await this.#deps.inbox.unsubscribe(this.#owner, filters)
     this.#client.traffic.unsubscribes[1]! += filters.length
     const gone = filters.filter((filter, i) => known[i] && this.#filters.has(filter))
     for (const filter of gone) this.#closeGroup(filter)
@@ -366,7 +366,7 @@ export class PersistentSubscriptions implements Subscriptions {
   }
 
   #addRoute(filter: string, options: SubscriptionOptions): Promise<void> {
-    const added = this.#services.routes.add(this.#owner, filter, options)
+    const added = this.#deps.routes.add(this.#owner, filter, options)
     const adding = Promise.allSettled([this.#adding, added]).then(() => {
       if (this.#adding === adding) this.#adding = null
     })
@@ -382,7 +382,7 @@ export class PersistentSubscriptions implements Subscriptions {
     if (this.#adding !== null && !isShared(subscription.filter)) await this.#adding
     // A later SUBSCRIBE of the filter has replaced the route.
     if (this.#filters.has(subscription.filter)) return
-    await this.#services.routes.remove(this.#owner, this.#owner.incarnation, [subscription])
+    await this.#deps.routes.remove(this.#owner, this.#owner.incarnation, [subscription])
   }
 
   /** Restores a stored subscription when the session resumes. */
@@ -420,7 +420,7 @@ export class PersistentSubscriptions implements Subscriptions {
     const renew = (): void => {
       const entry = this.#filters.get(filter)
       if (entry === undefined || entry.state === 'changed' || this.#client.session.state !== 'open') return
-      void this.#services.routes.renewLimits(this.#owner, filter, entry.options)
+      void this.#deps.routes.renewLimits(this.#owner, filter, entry.options)
     }
     const feed = this.#groups?.get(filter)
     if (feed?.whenOpen === undefined) renew()
@@ -448,9 +448,9 @@ export class PersistentSubscriptions implements Subscriptions {
     } catch (error) {
       if (!fresh && isTemporary(error)) return failureReason(error)
       this.#filters.delete(filter)
-      await this.#services.inbox.unsubscribe(this.#owner, [filter]).catch(() => {})
+      await this.#deps.inbox.unsubscribe(this.#owner, [filter]).catch(() => {})
       void this.#track(
-        this.#services.routes.remove(this.#owner, this.#owner.incarnation, [{ filter, options, pending: true }]),
+        this.#deps.routes.remove(this.#owner, this.#owner.incarnation, [{ filter, options, pending: true }]),
       )
       return failureReason(error)
     }
@@ -458,7 +458,7 @@ export class PersistentSubscriptions implements Subscriptions {
 
   /** Confirms a subscription that only needed its route, as soon as no SUBSCRIBE of its filter is unfinished. */
   #confirmRoute(filter: string): void {
-    if (!this.#sender.retained?.pending.confirmWhenFinished(filter)) this.#services.inbox.confirm(this.#owner, [filter])
+    if (!this.#sender.retained?.pending.confirmWhenFinished(filter)) this.#deps.inbox.confirm(this.#owner, [filter])
   }
 
   /**
@@ -467,7 +467,7 @@ export class PersistentSubscriptions implements Subscriptions {
    */
   async #assertSessionExists(): Promise<void> {
     const { inbox, incarnation } = this.#owner
-    const head = await this.#services.inbox.head(this.#owner).catch(() => undefined)
+    const head = await this.#deps.inbox.head(this.#owner).catch(() => undefined)
     if (head === undefined || head?.incarnation === incarnation) return
     throw new BrokerError('CONFLICT', `Cannot subscribe: session "${inbox}" has ended`)
   }
@@ -497,7 +497,7 @@ export class PersistentSubscriptions implements Subscriptions {
       if (isCorked) output.uncork()
       isCorked = false
     }
-    const cancel = this.#services.clock.after(GROUP_OPEN_MS, uncork)
+    const cancel = this.#deps.clock.after(GROUP_OPEN_MS, uncork)
     output.cork()
     feed.whenOpen(uncork)
   }
@@ -510,7 +510,7 @@ export class PersistentSubscriptions implements Subscriptions {
       },
       lost: (reason) => closeForLostSession(this.#client, reason),
     }
-    const { inbox } = this.#services
+    const { inbox } = this.#deps
     const options = {
       packetIds: this.#sender.outbound.groupIds,
       ...new ClientFeedOptions(this.#client, this.#sender),
@@ -531,7 +531,7 @@ export class PersistentSubscriptions implements Subscriptions {
     if (options === undefined || session.state !== 'open') return
     const { output } = this.#sender
     output.cork()
-    this.#track(this.#services.routes.add(this.#owner, filter, options)).then(
+    this.#track(this.#deps.routes.add(this.#owner, filter, options)).then(
       () => {
         this.#openGroup(filter)
         output.uncork()
@@ -583,7 +583,7 @@ export class PersistentSubscriptions implements Subscriptions {
   #hastenConfirmation(): void {
     if (!this.#isConfirming) return
     this.#isConfirming = false
-    this.#services.inbox.confirm(this.#owner, [], true)
+    this.#deps.inbox.confirm(this.#owner, [], true)
   }
 
   #send(entries: readonly FeedEntry[]): void {
@@ -592,7 +592,7 @@ export class PersistentSubscriptions implements Subscriptions {
     // Check every queued message against the ACL, because a subscription stays in the session even after the ACL stops
     // allowing it. Skip this if the code that sends the messages checks them anyway.
     const isFiltered = this.#sender.filtersDeliveries
-    const allowed = isFiltered ? entries : withoutDenied(this.#client, this.#services.events, feed, entries)
+    const allowed = isFiltered ? entries : withoutDenied(this.#client, this.#deps.events, feed, entries)
     this.#sender.deliverEntries(feed, allowed, 'own')
   }
 
@@ -602,7 +602,7 @@ export class PersistentSubscriptions implements Subscriptions {
    */
   #resumeFailed(error: unknown): void {
     const { tenant } = this.#client
-    this.#services.log.warn(
+    this.#deps.log.warn(
       { err: error, tenant },
       'Cannot restore a subscription of a resumed session: closing the connection',
     )

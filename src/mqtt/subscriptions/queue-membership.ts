@@ -1,10 +1,10 @@
 import type { GroupQueues, SubscriptionOptions } from '../../dist/index.ts'
+import { keepsOrder } from '../../domain/group-order.ts'
 import type { Feed, FeedEntry, GroupKey } from '../../inbox/index.ts'
-import { keepsOrder } from '../../model/group-order.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
 import { packetLimitOf } from '../routing/groups/packet-limit.ts'
-import type { Services } from '../services.ts'
 import { FEED_CREDIT_MAX, GROUP_OPEN_MS } from './feed-options.ts'
 import { withGroupOrder } from './group-order.ts'
 
@@ -14,7 +14,7 @@ import { withGroupOrder } from './group-order.ts'
  */
 const RETRY_MS = 1_000
 
-export type MembershipServices = Services<'clock' | 'inbox' | 'log' | 'nextConnectionId' | 'routes'>
+export type MembershipDependencies = Dependencies<'clock' | 'inbox' | 'log' | 'nextConnectionId' | 'routes'>
 
 /**
  * Lets a clean session consume from the stored queue of a shared subscription.
@@ -31,7 +31,7 @@ export class QueueMembership {
   #options: SubscriptionOptions
   readonly #client: ClientInfo
   readonly #sender: ClientSender
-  readonly #services: MembershipServices
+  readonly #deps: MembershipDependencies
   readonly #group: GroupKey
   readonly #unwatch: () => void
   #feed: Feed | null = null
@@ -46,14 +46,14 @@ export class QueueMembership {
   constructor(
     client: ClientInfo,
     sender: ClientSender,
-    services: MembershipServices,
+    deps: MembershipDependencies,
     queues: GroupQueues,
     group: GroupKey,
     options: SubscriptionOptions,
   ) {
     this.#client = client
     this.#sender = sender
-    this.#services = services
+    this.#deps = deps
     this.#group = group
     this.#options = options
     this.#unwatch = queues.watch(group, (incarnation) => {
@@ -84,7 +84,7 @@ export class QueueMembership {
       cancel()
       if (this.#onReady.delete(finish)) done()
     }
-    const cancel = this.#services.clock.after(GROUP_OPEN_MS, finish)
+    const cancel = this.#deps.clock.after(GROUP_OPEN_MS, finish)
     this.#onReady.add(finish)
     this.#advance()
   }
@@ -95,7 +95,7 @@ export class QueueMembership {
     this.#cancelRetry?.()
     const mayBeLast = (this.#routed ?? this.#joined) !== null && this.#isOrdered && this.#managesQueue
     this.#leave()
-    if (mayBeLast) void this.#services.routes.endUnusedGroupQueue(this.#group)
+    if (mayBeLast) void this.#deps.routes.endUnusedGroupQueue(this.#group)
     for (const finish of this.#onReady) finish()
   }
 
@@ -110,7 +110,7 @@ export class QueueMembership {
   }
 
   get #managesQueue(): boolean {
-    const { transientQueues, declared } = this.#services.inbox
+    const { transientQueues, declared } = this.#deps.inbox
     return transientQueues !== undefined && declared.of(this.#group.tenant, this.#group) === undefined
   }
 
@@ -138,7 +138,7 @@ export class QueueMembership {
 
   async #create(): Promise<void> {
     if (!this.#managesQueue) return this.#retry()
-    const { routes, log } = this.#services
+    const { routes, log } = this.#deps
     const group = this.#group
     this.#isCreating = true
     try {
@@ -160,7 +160,7 @@ export class QueueMembership {
   #join(incarnation: number): void {
     const { session } = this.#client
     const { outbound, outputBytesMax } = this.#sender
-    const { inbox, routes, nextConnectionId } = this.#services
+    const { inbox, routes, nextConnectionId } = this.#deps
     if (!inbox.acceptsTransientMembers) return this.#retry()
     const group = this.#group
     const options = {
@@ -201,7 +201,7 @@ export class QueueMembership {
 
   #retry(): void {
     if (this.#isClosed) return
-    this.#cancelRetry ??= this.#services.clock.after(RETRY_MS, () => {
+    this.#cancelRetry ??= this.#deps.clock.after(RETRY_MS, () => {
       this.#cancelRetry = null
       this.#advance()
     })

@@ -2,6 +2,9 @@ import { BrokerError, ERRORS } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { type Clock, sleep } from '../../base/time/clock.ts'
 import type { Dist, GroupQueues, SubscriptionOptions } from '../../dist/index.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import { toDropPolicy, toQueueLimit } from '../../domain/queue-limits.ts'
+import { parseSharedFilter } from '../../domain/topic.ts'
 import {
   type GroupKey,
   groupInbox,
@@ -12,9 +15,6 @@ import {
   type InboxSubscription,
   type SessionHandle,
 } from '../../inbox/index.ts'
-import type { TenantId } from '../../model/ids.ts'
-import { toDropPolicy, toQueueLimit } from '../../model/queue-limits.ts'
-import { parseSharedFilter } from '../../model/topic.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 

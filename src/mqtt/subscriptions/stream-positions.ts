@@ -1,7 +1,7 @@
 import { isTemporary } from '../../base/errors.ts'
 import type { SessionHandle } from '../../inbox/index.ts'
 import type { StreamPosition } from '../../stream/index.ts'
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { StreamSubscription } from './stream-subscription.ts'
 
 /** Acknowledgements are collected for this long. After a node's crash, their records may be sent again. */
@@ -9,13 +9,13 @@ const WRITE_DELAY_MS = 250
 /** The interval for a position that moves only past records that do not match. */
 const IDLE_WRITE_MS = 300_000
 
-export type PositionServices = Services<'clock' | 'inbox' | 'log'>
+export type PositionDependencies = Dependencies<'clock' | 'inbox' | 'log'>
 
 /** Writes the positions of a client's stream subscriptions to its persistent session. */
 export class PositionWriter {
   readonly #owner: SessionHandle
   readonly #subscriptions: ReadonlyMap<string, StreamSubscription>
-  readonly #services: PositionServices
+  readonly #deps: PositionDependencies
   #cancelTimer: () => void
   #state: 'idle' | 'due' | 'writing' | 'closed' = 'idle'
   /** True if a record was settled since the pending write read the positions. */
@@ -24,11 +24,11 @@ export class PositionWriter {
   constructor(
     owner: SessionHandle,
     subscriptions: ReadonlyMap<string, StreamSubscription>,
-    services: PositionServices,
+    deps: PositionDependencies,
   ) {
     this.#owner = owner
     this.#subscriptions = subscriptions
-    this.#services = services
+    this.#deps = deps
     this.#cancelTimer = this.#writeAfter(IDLE_WRITE_MS)
   }
 
@@ -48,7 +48,7 @@ export class PositionWriter {
   }
 
   #writeAfter(delayMs: number): () => void {
-    return this.#services.clock.after(delayMs, () => {
+    return this.#deps.clock.after(delayMs, () => {
       this.#state = 'writing'
       void this.#writeAll().then(() => this.#written())
     })
@@ -70,14 +70,14 @@ export class PositionWriter {
     const position = reader.position()
     if (samePosition(position, stored)) return
     try {
-      await this.#services.inbox.advance(this.#owner, filter, position)
+      await this.#deps.inbox.advance(this.#owner, filter, position)
       subscription.stored = position
     } catch (error) {
       if (!isTemporary(error)) return // The session has ended, or belongs to another connection.
       this.#isStale = true
       if (this.#state !== 'closed') return
       const { tenant, inbox: clientId } = this.#owner
-      this.#services.log.warn(
+      this.#deps.log.warn(
         { err: error, tenant, clientId, filter },
         'Cannot store the position of a stream subscription: acknowledged records may be sent again',
       )

@@ -9,9 +9,9 @@ import {
   type TimeSource,
 } from '../../base/time/civil-time.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import type { TenantId } from '../../model/ids.ts'
-import type { QoS } from '../../model/message.ts'
-import { isShared, isValidTopicFilter, parseSharedFilter } from '../../model/topic.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import type { QoS } from '../../domain/message.ts'
+import { isShared, isValidTopicFilter, parseSharedFilter } from '../../domain/topic.ts'
 import type { Permissions, SubscribeDecision } from '../../plugin/index.ts'
 import {
   fixedTimeOf,
@@ -27,7 +27,7 @@ import {
   type StreamStart,
 } from '../../stream/index.ts'
 import { REASON } from '../codec/index.ts'
-import type { Services } from '../services.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 
@@ -43,7 +43,7 @@ const PREFIX_NOT_AVAILABLE: StreamRefusal = {
   reason: 'The option ";prefix" is not available until every node is upgraded (feature gate "stream-prefix")',
 }
 
-export type StreamRequestServices = Services<'clock' | 'streams'>
+export type StreamRequestDependencies = Dependencies<'clock' | 'streams'>
 
 export interface StreamRefusal {
   refusal: number
@@ -79,7 +79,7 @@ export function mayReplay(
  * @param known the position of an existing subscription, which is kept
  */
 export async function locateStream(
-  services: StreamRequestServices,
+  deps: StreamRequestDependencies,
   tenant: TenantId,
   request: FilterRequest,
   known: StreamPosition | null,
@@ -89,18 +89,18 @@ export async function locateStream(
   if (malformed !== null) return malformed
   const { name, options } = parseStreamFilter(request.filter)!
   try {
-    await requireCivilSettled(services.clock)
+    await requireCivilSettled(deps.clock)
   } catch (error) {
     return { refusal: failureReason(error), reason: (error as Error).message }
   }
-  const from = known === null ? startOf(request, isPersistent, services.clock) : 'latest'
+  const from = known === null ? startOf(request, isPersistent, deps.clock) : 'latest'
   if (typeof from === 'object' && 'refusal' in from) return from
   try {
-    const stream = await findStream(services, tenant, name)
+    const stream = await findStream(deps, tenant, name)
     if ('refusal' in stream) return stream
     if (known !== null) return known
-    if (options.length > 0 && !services.streams!.catalog.allowsPrefix) return PREFIX_NOT_AVAILABLE
-    return await services.streams!.readers.locate(stream, from)
+    if (options.length > 0 && !deps.streams!.catalog.allowsPrefix) return PREFIX_NOT_AVAILABLE
+    return await deps.streams!.readers.locate(stream, from)
   } catch (error) {
     // The partitions of a stream that is being created or deleted may be missing. A retry finds out which it was.
     const isChanging = error instanceof BrokerError && error.code === 'NOT_FOUND'
@@ -142,7 +142,7 @@ function startOf(request: FilterRequest, isPersistent: boolean, clock: TimeSourc
 }
 
 async function findStream(
-  { streams }: StreamRequestServices,
+  { streams }: StreamRequestDependencies,
   tenant: TenantId,
   name: string,
 ): Promise<Stream | StreamRefusal> {

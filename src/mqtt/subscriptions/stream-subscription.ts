@@ -10,14 +10,14 @@ import {
   topicPrefixOf,
 } from '../../stream/index.ts'
 import type { Client } from '../connection/client-info.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { Replay } from '../outbound/replay-sender.ts'
-import type { Services } from '../services.ts'
 import { RETRY_DELAY_MS } from '../session/refusals.ts'
 import { isUndecided, reportDenied } from './acl-checks.ts'
 import { mayReplay, notBeforeOf } from './stream-requests.ts'
 import type { Subscribed } from './subscriptions.ts'
 
-export type StreamSubscriptionServices = Services<'auth' | 'clock' | 'events' | 'streams'>
+export type StreamSubscriptionDependencies = Dependencies<'auth' | 'clock' | 'events' | 'streams'>
 
 interface Owner {
   /** Called when records may be sent again. */
@@ -40,7 +40,7 @@ export class StreamSubscription implements Replay {
   isStarted = false
   readonly #client: Client
   readonly #owner: Owner
-  readonly #services: StreamSubscriptionServices
+  readonly #deps: StreamSubscriptionDependencies
   readonly #hasFilter: boolean
   #isClosed = false
   /** The permissions and the ACL generation for which the next three fields were computed. */
@@ -54,26 +54,26 @@ export class StreamSubscription implements Replay {
   constructor(
     client: Client,
     owner: Owner,
-    services: StreamSubscriptionServices,
+    deps: StreamSubscriptionDependencies,
     { filter: subscription, options, streamOffset }: Subscribed & { streamOffset?: string },
     position: StreamPosition,
   ) {
     const { name, filter } = parseStreamFilter(subscription)!
     const { tenant, clientId } = client
     this.filter = subscription
-    this.notBefore = notBeforeOf({ filter: subscription, streamOffset }, services.clock)
+    this.notBefore = notBeforeOf({ filter: subscription, streamOffset }, deps.clock)
     this.topicPrefix = topicPrefixOf(subscription)
     this.options = options
     this.setOptions(options)
     this.stored = position
     this.#client = client
     this.#owner = owner
-    this.#services = services
+    this.#deps = deps
     this.#hasFilter = filter !== null
     const readable = () => owner.wake()
     // Only MQTT 5 carries `ts`, with which a client resumes, so other clients need not wait for its order.
     const source = { tenant, name, filter, position, isOrdered: client.version === 5 }
-    this.reader = services.streams!.readers.open({ ...source, clientId, subscription, readable })
+    this.reader = deps.streams!.readers.open({ ...source, clientId, subscription, readable })
   }
 
   setOptions(options: SubscriptionOptions): void {
@@ -85,7 +85,7 @@ export class StreamSubscription implements Replay {
   isActive(): boolean {
     if (!this.isStarted) return false
     const { permissions } = this.#client.session.identity!
-    const { generation } = this.#services.auth
+    const { generation } = this.#deps.auth
     if (permissions !== this.#permissions || generation !== this.#generation) this.#authorize(permissions, generation)
     return !this.#isDenied
   }
@@ -118,7 +118,7 @@ export class StreamSubscription implements Replay {
     const decision = isLocal ? mayReplay(permissions, this.filter, this.options.qos) : true
     const isRefused = decision !== true && !isPromise(decision) && !isUndecided(decision)
     this.#isDenied = isRefused || permissions.revoked === true
-    if (this.#isDenied && !wasDenied) reportDenied(this.#services.events, this.#client, [this])
+    if (this.#isDenied && !wasDenied) reportDenied(this.#deps.events, this.#client, [this])
   }
 
   /**
@@ -131,7 +131,7 @@ export class StreamSubscription implements Replay {
       roots.set(filter, null)
       const decided = (decision: SubscribeDecision) => {
         if (isUndecided(decision)) {
-          return void this.#services.clock.after(RETRY_DELAY_MS, () => {
+          return void this.#deps.clock.after(RETRY_DELAY_MS, () => {
             roots.delete(filter)
             this.#owner.wake()
           })

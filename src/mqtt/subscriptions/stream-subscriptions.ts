@@ -3,29 +3,29 @@ import type { InboxSubscription } from '../../inbox/index.ts'
 import { type StreamPosition, startWarning } from '../../stream/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
+import type { Dependencies } from '../dependencies.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
-import { ReplaySender, type ReplayServices } from '../outbound/replay-sender.ts'
+import { type ReplayDependencies, ReplaySender } from '../outbound/replay-sender.ts'
 import type { Place } from '../outbound/send-order.ts'
-import type { Services } from '../services.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason, isTemporaryReason } from '../session/refusals.ts'
-import { type PositionServices, PositionWriter } from './stream-positions.ts'
+import { type PositionDependencies, PositionWriter } from './stream-positions.ts'
 import {
   locateStream,
   namesStream,
   STREAM_SUBSCRIPTIONS_MAX,
   type StreamRefusal,
-  type StreamRequestServices,
+  type StreamRequestDependencies,
   streamOptions,
 } from './stream-requests.ts'
-import { StreamSubscription, type StreamSubscriptionServices } from './stream-subscription.ts'
+import { StreamSubscription, type StreamSubscriptionDependencies } from './stream-subscription.ts'
 import { claimPersistent, type Subscribed, type Subscriptions } from './subscriptions.ts'
 
-export type StreamServices = PositionServices &
-  ReplayServices &
-  StreamRequestServices &
-  StreamSubscriptionServices &
-  Services<'table'>
+export type StreamDependencies = PositionDependencies &
+  ReplayDependencies &
+  StreamRequestDependencies &
+  StreamSubscriptionDependencies &
+  Dependencies<'table'>
 
 const NOT_AUTHORIZED = 'Not authorized to read this stream with this topic filter'
 const OVER_QUOTA: StreamRefusal = {
@@ -40,7 +40,7 @@ const OVER_QUOTA: StreamRefusal = {
 export class StreamSubscriptions implements Subscriptions {
   readonly ordinary: Subscriptions
   readonly #client: Client
-  readonly #services: StreamServices
+  readonly #deps: StreamDependencies
   readonly #streams = new Map<string, StreamSubscription>()
   readonly #sender: ReplaySender
   /** Null for a clean session, and until there is a subscription. */
@@ -48,11 +48,11 @@ export class StreamSubscriptions implements Subscriptions {
   /** The latest change. Changes run one at a time, so that an UNSUBSCRIBE cannot overtake its SUBSCRIBE. */
   #changing: Promise<unknown> = Promise.resolve()
 
-  constructor(ordinary: Subscriptions, client: Client, sender: ClientSender, services: StreamServices) {
+  constructor(ordinary: Subscriptions, client: Client, sender: ClientSender, deps: StreamDependencies) {
     this.ordinary = ordinary
     this.#client = client
-    this.#services = services
-    this.#sender = new ReplaySender(client, sender, this.#streams, services)
+    this.#deps = deps
+    this.#sender = new ReplaySender(client, sender, this.#streams, deps)
     sender.sendReplays(this.#sender)
   }
 
@@ -146,7 +146,7 @@ export class StreamSubscriptions implements Subscriptions {
 
   async #subscribe(given: FilterRequest): Promise<FilterOutcome> {
     const { tenant, clientId, persistent, traffic } = this.#client
-    const { clock, log } = this.#services
+    const { clock, log } = this.#deps
     const request = { ...given, options: streamOptions(given.options), retainHandling: 2 }
     const { filter, refusal } = request
     if (refusal === REASON.NOT_AUTHORIZED) return { request, refusal, fresh: false, reason: NOT_AUTHORIZED }
@@ -171,14 +171,14 @@ export class StreamSubscriptions implements Subscriptions {
     if (!this.#isOpen()) return closed
     const { tenant, persistent, owner } = this.#client
     const known = this.#streams.get(filter)
-    const position = await locateStream(this.#services, tenant, request, known?.stored ?? null, persistent)
+    const position = await locateStream(this.#deps, tenant, request, known?.stored ?? null, persistent)
     if ('refusal' in position) return position
     if (!this.#isOpen()) return closed
     const overQuota = known === undefined ? this.#claimQuota(filter) : null
     if (overQuota !== null) return overQuota
     if (persistent && (known === undefined || !sameOptions(known.options, options))) {
       try {
-        const [outcome] = await this.#services.inbox.subscribe(owner!, [{ filter, options, pending: false, position }])
+        const [outcome] = await this.#deps.inbox.subscribe(owner!, [{ filter, options, pending: false, position }])
         if (outcome === 'quota') return OVER_QUOTA
       } catch (error) {
         const refusal = failureReason(error)
@@ -207,7 +207,7 @@ export class StreamSubscriptions implements Subscriptions {
   async #unsubscribe(filter: string): Promise<boolean> {
     const { persistent, owner, traffic } = this.#client
     traffic.unsubscribes[persistent ? 1 : 0]!++
-    const wasStored = persistent && (await this.#services.inbox.unsubscribe(owner!, [filter]))[0]!
+    const wasStored = persistent && (await this.#deps.inbox.unsubscribe(owner!, [filter]))[0]!
     const subscription = this.#streams.get(filter)
     if (subscription !== undefined) this.#remove(subscription)
     return wasStored || subscription !== undefined
@@ -215,9 +215,9 @@ export class StreamSubscriptions implements Subscriptions {
 
   #open(subscribed: Subscribed, position: StreamPosition): StreamSubscription {
     const { persistent, owner } = this.#client
-    const subscription = new StreamSubscription(this.#client, this, this.#services, subscribed, position)
+    const subscription = new StreamSubscription(this.#client, this, this.#deps, subscribed, position)
     this.#streams.set(subscribed.filter, subscription)
-    if (persistent) this.#positions ??= new PositionWriter(owner!, this.#streams, this.#services)
+    if (persistent) this.#positions ??= new PositionWriter(owner!, this.#streams, this.#deps)
     else this.#countTransient(1)
     return subscription
   }
@@ -230,7 +230,7 @@ export class StreamSubscriptions implements Subscriptions {
 
   #countTransient(change: 1 | -1): void {
     this.#client.traffic.addSubscriptions(change)
-    this.#services.table.countStream(this.#client.tenant, change)
+    this.#deps.table.countStream(this.#client.tenant, change)
   }
 
   #isOpen(): boolean {

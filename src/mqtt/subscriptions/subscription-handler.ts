@@ -1,29 +1,29 @@
 import { isPromise } from '../../base/scheduling/is-promise.ts'
+import type { QoS } from '../../domain/message.ts'
+import { exceeds, thresholds } from '../../domain/thresholds.ts'
+import { isShared } from '../../domain/topic.ts'
 import type { InboxSubscription } from '../../inbox/index.ts'
-import type { QoS } from '../../model/message.ts'
-import { exceeds, thresholds } from '../../model/thresholds.ts'
-import { isShared } from '../../model/topic.ts'
 import type { Permissions, SubscribeDecision } from '../../plugin/index.ts'
 import type { RateQuota } from '../../tenant/index.ts'
 import { REASON, type Subscribe } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import { pauseUntil, type ReadControl, type RequestLimit } from '../connection/read-control.ts'
+import type { Dependencies } from '../dependencies.ts'
 import { changeBytes } from '../memory/input-memory.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
 import type { RetainedStream } from '../outbound/retained-stream.ts'
 import type { Place } from '../outbound/send-order.ts'
-import type { Services } from '../services.ts'
 import type { FilterOutcome, FilterRequest, Input } from '../session/effects.ts'
 import { isTemporaryReason, RETRY_DELAY_MS } from '../session/refusals.ts'
 import { type AdminSubscription, checkAdminSubscription } from '../session/subscriptions.ts'
 import { checkInBatches, deniedOf, deniedShares, deniedUnsubscribes, reportDenied } from './acl-checks.ts'
 import { checkDeclaredGroup } from './declared-groups.ts'
-import { type PersistentServices, PersistentSubscriptions } from './persistent-subscriptions.ts'
+import { type PersistentDependencies, PersistentSubscriptions } from './persistent-subscriptions.ts'
 import { mayReplay, namesStream } from './stream-requests.ts'
-import { type StreamServices, StreamSubscriptions } from './stream-subscriptions.ts'
+import { type StreamDependencies, StreamSubscriptions } from './stream-subscriptions.ts'
 import { hasCapacityFor, type Subscribed, type Subscriptions } from './subscriptions.ts'
-import { type TransientServices, TransientSubscriptions } from './transient-subscriptions.ts'
+import { type TransientDependencies, TransientSubscriptions } from './transient-subscriptions.ts'
 
 /**
  * Maximum time that a SUBSCRIBE waits for the tenant's rate limit before it is refused. The wait also slows down a
@@ -33,10 +33,10 @@ const RATE_WAIT_MS = 1_000
 
 const NONE: readonly Subscribed[] = []
 
-export type SubscriptionServices = PersistentServices &
-  StreamServices &
-  TransientServices &
-  Services<'auth' | 'scheduler'> & { clientEvents: Pick<ClientEvents, 'subscribed' | 'unsubscribed'> }
+export type SubscriptionDependencies = PersistentDependencies &
+  StreamDependencies &
+  TransientDependencies &
+  Dependencies<'auth' | 'scheduler'> & { clientEvents: Pick<ClientEvents, 'subscribed' | 'unsubscribed'> }
 
 /**
  * What the subscription handler needs from a client: a method `step` for passing the results of SUBSCRIBE and
@@ -69,28 +69,28 @@ export class SubscriptionHandler {
   readonly #client: SubscribingClient
   readonly #reads: SubscribeFlowControl
   readonly #sender: ClientSender
-  readonly #services: SubscriptionServices
+  readonly #deps: SubscriptionDependencies
 
   /** @param resumed the stored subscriptions of a resumed session */
   constructor(
     client: SubscribingClient,
     reads: SubscribeFlowControl,
     sender: ClientSender,
-    services: SubscriptionServices,
+    deps: SubscriptionDependencies,
     resumed: readonly InboxSubscription[],
   ) {
     this.#client = client
     this.#reads = reads
     this.#sender = sender
-    this.#services = services
+    this.#deps = deps
     // Check permissions at delivery even if the persistent session has no subscriptions left. Its queue may still hold
     // messages that the client is no longer allowed to receive.
     if (client.persistent) sender.filtersDeliveries = client.session.identity!.permissions.filtersDeliveries === true
     const hasStreams = resumed.some(hasPosition)
     const ordinary = hasStreams ? resumed.filter((subscription) => !hasPosition(subscription)) : resumed
     this.#subscriptions = client.persistent
-      ? new PersistentSubscriptions(client, sender, services, ordinary)
-      : new TransientSubscriptions(client, reads, sender, services)
+      ? new PersistentSubscriptions(client, sender, deps, ordinary)
+      : new TransientSubscriptions(client, reads, sender, deps)
     if (hasStreams) this.#withStreams().resume(resumed.filter(hasPosition))
   }
 
@@ -126,7 +126,7 @@ export class SubscriptionHandler {
    * machine, which sends the SUBACK.
    */
   subscribe(packetId: number, filters: readonly FilterRequest[]): void {
-    const { auth, clock, clientEvents } = this.#services
+    const { auth, clock, clientEvents } = this.#deps
     const { generation } = auth
     // Reads pause during an authorization, so no later SUBSCRIBE has begun.
     const ticket = this.#reads.subscribeTicket
@@ -154,7 +154,7 @@ export class SubscriptionHandler {
     this.#reads.requestBegan(0, changeBytes(filters))
     if (permissions.unsubscribe === undefined || permissions.all)
       return this.#unsubscribeExcept(packetId, filters, null)
-    pauseUntil(this.#reads, client, deniedUnsubscribes(client, this.#services.clock, filters), (denied) => {
+    pauseUntil(this.#reads, client, deniedUnsubscribes(client, this.#deps.clock, filters), (denied) => {
       if (client.session.state !== 'open') return
       if (denied === null) {
         return void client.disconnect(
@@ -163,7 +163,7 @@ export class SubscriptionHandler {
         )
       }
       for (const filter of denied) {
-        this.#services.events.report('unsubscribe.denied', client.tenant, client.clientId, REASON.NOT_AUTHORIZED, {
+        this.#deps.events.report('unsubscribe.denied', client.tenant, client.clientId, REASON.NOT_AUTHORIZED, {
           filter,
         })
       }
@@ -178,7 +178,7 @@ export class SubscriptionHandler {
   async subscribeOnBehalf(subscription: AdminSubscription): Promise<number | null> {
     const { session } = this.#client
     const { permissions } = session.identity!
-    const { generation } = this.#services.auth
+    const { generation } = this.#deps.auth
     this.#startFilteringIfNeeded()
     const allowed = permissions.all || (await this.#maySubscribe(subscription.filter, subscription.qos))
     if (session.state !== 'open') return null
@@ -202,7 +202,7 @@ export class SubscriptionHandler {
     if (permissions.revoked === true)
       return void client.disconnect(REASON.NOT_AUTHORIZED, "The user's access was revoked")
     if (this.#subscriptions.size + this.#revoked.length > 0) this.#startFilteringIfNeeded()
-    if (this.#sender.filtersDeliveries) this.#subscriptions.aclChanged?.(this.#services.auth.generation)
+    if (this.#sender.filtersDeliveries) this.#subscriptions.aclChanged?.(this.#deps.auth.generation)
     this.#streams?.wake() // A stream subscription checks the ACL itself before it sends.
     if (permissions.atHand !== true) return
     this.#restoreAllowed(permissions)
@@ -210,7 +210,7 @@ export class SubscriptionHandler {
     const denied = client.persistent ? deniedShares(permissions, subscriptions) : deniedOf(permissions, subscriptions)
     if (denied.length === 0) return
     this.#revoked = [...this.#revoked, ...denied]
-    const { events, log } = this.#services
+    const { events, log } = this.#deps
     reportDenied(events, client, denied)
     this.#subscriptions.unsubscribe(denied.map(({ filter }) => filter)).catch((error: unknown) => {
       log.warn(
@@ -232,7 +232,7 @@ export class SubscriptionHandler {
    * @param generation the ACL's version when the request was authorized
    */
   enforceAclSince(generation: number): void {
-    if (generation !== this.#services.auth.generation) this.enforceAcl()
+    if (generation !== this.#deps.auth.generation) this.enforceAcl()
   }
 
   /** Applies the permissions that the client got by re-authenticating, or from a changed tenant setting. */
@@ -251,7 +251,7 @@ export class SubscriptionHandler {
 
   #withStreams(): StreamSubscriptions {
     const streams =
-      this.#streams ?? new StreamSubscriptions(this.#subscriptions, this.#client, this.#sender, this.#services)
+      this.#streams ?? new StreamSubscriptions(this.#subscriptions, this.#client, this.#sender, this.#deps)
     this.#subscriptions = streams
     return streams
   }
@@ -289,7 +289,7 @@ export class SubscriptionHandler {
       // A temporary failure closes the connection, so the remaining filters need not wait for their own.
       if (failure !== undefined) return slice.map((request) => ({ ...failure!, request, fresh: false }))
       if (slice.some(({ filter }) => namesStream(filter))) this.#withStreams()
-      const requests = slice.map((each) => checkDeclaredGroup(each, this.#client, this.#services))
+      const requests = slice.map((each) => checkDeclaredGroup(each, this.#client, this.#deps))
       for (const { filter, refusal } of requests)
         if (refusal === 0 && !isShared(filter)) this.#retained.addFilter(place, filter)
       const outcomes = await this.#subscriptions.subscribe(requests, place)
@@ -311,7 +311,7 @@ export class SubscriptionHandler {
     const applyAll = async () => {
       const results: Result[] = []
       while (results.length < filters.length) {
-        await this.#services.scheduler.turn('live', tenant)
+        await this.#deps.scheduler.turn('live', tenant)
         if (session.state === 'closed') break
         results.push(...(await apply(filters.slice(results.length, results.length + thresholds.filtersPerTurn))))
       }
@@ -363,7 +363,7 @@ export class SubscriptionHandler {
     const { persistentSubscribesPerSecond, transientSubscribesPerSecond } = this.#client.quota.rates
     const rate = this.#client.persistent ? persistentSubscribesPerSecond : transientSubscribesPerSecond
     return new Promise((resolve, reject) =>
-      this.#whenAllowed(rate, filters.length, this.#services.clock.monotonic() + RATE_WAIT_MS, (granted) => {
+      this.#whenAllowed(rate, filters.length, this.#deps.clock.monotonic() + RATE_WAIT_MS, (granted) => {
         if (granted) this.#withCurrentUsage(filters, () => this.#add(filters, place).then(resolve, reject))
         else resolve(filters.map(refusedByRate))
       }),
@@ -379,7 +379,7 @@ export class SubscriptionHandler {
     if (this.#isQuotaConfirmed || hasCapacityFor(quota, persistent, filters)) return then()
     let isDone = false
     let isPaused = false
-    this.#services.table.quotas.refresh(tenant, null, () => {
+    this.#deps.table.quotas.refresh(tenant, null, () => {
       isDone = true
       this.#isQuotaConfirmed = !hasCapacityFor(quota, persistent, filters)
       if (this.#client.session.state !== 'closed') then()
@@ -405,7 +405,7 @@ export class SubscriptionHandler {
         const existed = filters.map((filter) => (denied?.has(filter) ? 'denied' : known[next++]!))
         this.#client.step({ type: 'unsubscribed', packetId, existed })
         const removed = allowed.filter((_, i) => known[i])
-        this.#services.clientEvents.unsubscribed(this.#client, removed)
+        this.#deps.clientEvents.unsubscribed(this.#client, removed)
         if (!held) this.#reads.subscribeEnded(ticket, 0, changeBytes(filters))
       })
       .catch((error: unknown) => this.#client.closeOnError(error))

@@ -1,5 +1,5 @@
 import type { SubscriptionOptions } from '../../dist/index.ts'
-import { isShared } from '../../model/topic.ts'
+import { isShared } from '../../domain/topic.ts'
 import type { TenantQuotaUsage } from '../../tenant/index.ts'
 import type { Place } from '../outbound/send-order.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'

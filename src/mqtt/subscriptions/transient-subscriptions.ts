@@ -1,21 +1,21 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
+import { FilterIndex } from '../../domain/filter-index.ts'
+import { isShared } from '../../domain/topic.ts'
 import type { GroupKey } from '../../inbox/index.ts'
-import { FilterIndex } from '../../model/filter-index.ts'
-import { isShared } from '../../model/topic.ts'
 import { REASON } from '../codec/index.ts'
 import type { ClientInfo } from '../connection/client-info.ts'
 import { NO_MEMORY } from '../memory/subscription-memory.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
-import { type AckTimeoutServices, SharedAckTimeout, silenceMsOf } from '../outbound/shared-ack-timeout.ts'
+import { type AckTimeoutDependencies, SharedAckTimeout, silenceMsOf } from '../outbound/shared-ack-timeout.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
 import { FilterMap } from './filter-map.ts'
-import { type MembershipServices, QueueMembership } from './queue-membership.ts'
+import { type MembershipDependencies, QueueMembership } from './queue-membership.ts'
 import { groupOf } from './session-routes.ts'
 import type { Subscribed, Subscriptions } from './subscriptions.ts'
 
-export type TransientServices = AckTimeoutServices & MembershipServices
+export type TransientDependencies = AckTimeoutDependencies & MembershipDependencies
 
 /**
  * The subscriptions of a clean session. They are kept in the node's memory, and all local subscribers of a filter share
@@ -25,7 +25,7 @@ export class TransientSubscriptions implements Subscriptions {
   readonly #client: ClientInfo
   readonly #reads: { readonly paused: boolean }
   readonly #sender: ClientSender
-  readonly #services: TransientServices
+  readonly #deps: TransientDependencies
   readonly #filters: FilterMap<true>
   /**
    * Detects when the client stops acknowledging messages. Created when the client first joins a shared
@@ -42,13 +42,13 @@ export class TransientSubscriptions implements Subscriptions {
     client: ClientInfo,
     reads: { readonly paused: boolean },
     sender: ClientSender,
-    services: TransientServices,
+    deps: TransientDependencies,
   ) {
     this.#client = client
     this.#reads = reads
     this.#sender = sender
-    this.#services = services
-    this.#filters = new FilterMap(services.table.memory, client)
+    this.#deps = deps
+    this.#filters = new FilterMap(deps.table.memory, client)
   }
 
   get size(): number {
@@ -62,7 +62,7 @@ export class TransientSubscriptions implements Subscriptions {
   list(): Subscribed[] {
     const { tenant } = this.#client
     return [...this.#filters.keys()].flatMap((filter) => {
-      const options = this.#services.table.optionsOf(tenant, filter, this.#sender)
+      const options = this.#deps.table.optionsOf(tenant, filter, this.#sender)
       return options === undefined ? [] : [{ filter, options }]
     })
   }
@@ -90,14 +90,14 @@ export class TransientSubscriptions implements Subscriptions {
   }
 
   aclChanged(generation: number | null): void {
-    for (const filter of this.#filters.keys()) this.#services.table.aclChanged(this.#client.tenant, filter, generation)
+    for (const filter of this.#filters.keys()) this.#deps.table.aclChanged(this.#client.tenant, filter, generation)
   }
 
   settingsChanged(): void {
     for (const membership of this.#memberships?.values() ?? []) membership.settingsChanged()
     for (const group of this.#groups()) {
       if (silenceMsOf(group, this.#client.session.settings!) > 0) this.#watchAcks()
-      else this.#services.table.setSuspended(group, this.#sender, false)
+      else this.#deps.table.setSuspended(group, this.#sender, false)
     }
   }
 
@@ -119,14 +119,14 @@ export class TransientSubscriptions implements Subscriptions {
     const { tenant, traffic } = this.#client
     const refusal = request.refusal !== 0 ? request.refusal : fresh ? this.#overQuota(request.filter) : 0
     if (refusal !== 0) return { request, refusal, fresh }
-    if (fresh && !this.#services.table.memory.admits(tenant, this.#filters.bytes + request.filter.length))
+    if (fresh && !this.#deps.table.memory.admits(tenant, this.#filters.bytes + request.filter.length))
       return { request, refusal: REASON.QUOTA_EXCEEDED, fresh, reason: NO_MEMORY }
     if (fresh) traffic.addSubscriptions(1)
     this.#filters.set(request.filter, true)
-    const beganMs = this.#services.clock.monotonic()
+    const beganMs = this.#deps.clock.monotonic()
     try {
       await this.#add(request.filter, request.options)
-      traffic.subscribed('transient', this.#services.clock.monotonic() - beganMs)
+      traffic.subscribed('transient', this.#deps.clock.monotonic() - beganMs)
       return { request, refusal: 0, fresh }
     } catch (error) {
       // The subscription could not be added to the cluster's routing table and is refused, so remove it locally too.
@@ -157,7 +157,7 @@ export class TransientSubscriptions implements Subscriptions {
     if (group !== null) this.#joinQueue(filter, group, options)
     return new Promise((resolve, reject) => {
       const done = (error: Error | null) => (error === null ? resolve() : reject(error))
-      const { table } = this.#services
+      const { table } = this.#deps
       const membership = this.#memberships?.get(filter)
       if (group === null) return table.subscribe(tenant, filter, this.#sender, options, done)
       if (membership === undefined) return table.join(group, this.#sender, options, done)
@@ -173,23 +173,18 @@ export class TransientSubscriptions implements Subscriptions {
   }
 
   #watchAcks(): void {
-    this.#ackTimeout ??= new SharedAckTimeout(this.#client, this.#reads, this.#sender, this.#services, () =>
-      this.#groups(),
-    )
+    this.#ackTimeout ??= new SharedAckTimeout(this.#client, this.#reads, this.#sender, this.#deps, () => this.#groups())
   }
 
   #joinQueue(filter: string, group: GroupKey, options: SubscriptionOptions): void {
     const { session } = this.#client
-    const queues = this.#services.routes.groupQueues
+    const queues = this.#deps.routes.groupQueues
     if (queues === null || session.state !== 'open') return
     this.#memberships ??= new Map()
     const known = this.#memberships.get(filter)
     if (known !== undefined) known.setOptions(options)
     else
-      this.#memberships.set(
-        filter,
-        new QueueMembership(this.#client, this.#sender, this.#services, queues, group, options),
-      )
+      this.#memberships.set(filter, new QueueMembership(this.#client, this.#sender, this.#deps, queues, group, options))
   }
 
   #groups(): GroupKey[] {
@@ -203,7 +198,7 @@ export class TransientSubscriptions implements Subscriptions {
     this.#memberships?.delete(filter)
     membership?.close()
     const group = groupOf(tenant, filter)
-    if (group !== null) this.#services.table.leave(group, this.#sender)
-    else this.#services.table.unsubscribe(tenant, filter, this.#sender)
+    if (group !== null) this.#deps.table.leave(group, this.#sender)
+    else this.#deps.table.unsubscribe(tenant, filter, this.#sender)
   }
 }

@@ -1,7 +1,7 @@
 import type { Clock } from '../../base/time/clock.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 
 const KEY = 'certificate-clock'
 const HOUR_MS = 3_600_000

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { type Clock, within } from '../../base/time/clock.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { OwnCertificate } from '../../mqtt/listener/stored-renewals.ts'
 
 const PREFIX = 'certificate/'

@@ -7,11 +7,11 @@ import { decodeText } from '../../base/io/text-file.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Member } from '../../cluster/member-list.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
+import { VALID_DAYS } from '../../features/certificates/pki/validity.ts'
 import { type OwnCertificate, ownCertificateIn } from '../../mqtt/listener/stored-renewals.ts'
 import * as rpc from '../../rpc/generated/certificates.ts'
 import type { ServiceDefinition } from '../../rpc/index.ts'
-import { VALID_DAYS } from '../../services/certificates/pki/validity.ts'
 import { CLOCKS_DIFFER, type ClockWitnesses } from './clock-witnesses.ts'
 import type { CertificateHolders } from './holders.ts'
 
@@ -65,7 +65,7 @@ export class CertificateSigner implements rpc.CertificatesRpc {
       const message = `node ${member.name} is not known to serve a certificate with this key and these names`
       throw new BrokerError('NOT_AUTHORIZED', message)
     }
-    const { renew } = await import('../../services/certificates/pki/issue.ts')
+    const { renew } = await import('../../features/certificates/pki/issue.ts')
     const { leaf, ca } = own
     // A lifetime that the CA's end has cut short, under a wrong clock, is not passed on.
     const days = leaf.x509.validTo === ca.x509.validTo ? VALID_DAYS.server : undefined

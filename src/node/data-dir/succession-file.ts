@@ -1,7 +1,7 @@
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Logger } from '../../base/logging.ts'
-import type { Succession, SuccessionStore } from '../../services/cluster/replacement.ts'
+import type { Succession, SuccessionStore } from '../../features/cluster/replacement.ts'
 
 const FILE = 'succession.json'
 

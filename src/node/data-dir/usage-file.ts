@@ -1,7 +1,7 @@
 import { existsSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { withTemporary } from '../../base/io/atomic-file.ts'
-import type { UsageOptions } from '../../services/descriptor.ts'
+import type { UsageOptions } from '../../features/descriptor.ts'
 
 /** The file for the usage that a stop could not store. */
 export function usageFile(dataPath: string): UsageOptions['spool'] {

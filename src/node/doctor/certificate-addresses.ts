@@ -2,9 +2,9 @@ import { isIP } from 'node:net'
 import { CERTIFICATE_PART } from '../../cluster/health.ts'
 import { isWildcard, normalIp } from '../../cluster/underlay/shell/addresses.ts'
 import { reaches } from '../../cluster/underlay/shell/dns.ts'
+import { namesHost } from '../../features/doctor/limits.ts'
+import { distinct, listed, warning } from '../../features/doctor/report.ts'
 import type { NodeFacts, Notice } from '../../rpc/generated/doctor.ts'
-import { namesHost } from '../../services/doctor/limits.ts'
-import { distinct, listed, warning } from '../../services/doctor/report.ts'
 
 const LINK_LOCAL = /^(fe[89ab].:|169\.254\.)/
 

@@ -8,7 +8,7 @@ import type {
   RecordsOption,
 } from '../../base/options/option.ts'
 import type { SCHEMA } from '../../config/schema.ts'
-import type { QoS } from '../../model/message.ts'
+import type { QoS } from '../../domain/message.ts'
 import type {
   AuthPlugin,
   BalancerPlugin,

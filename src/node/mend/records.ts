@@ -1,5 +1,8 @@
 import { banEveryone, denyLostPermissions } from '../../auth/mend.ts'
 import { mendConnectors } from '../../connectors/manager/mend.ts'
+import { SERVICES } from '../../features/index.ts'
+import { COMMON_SECTION, TENANT_SECTION } from '../../features/tenant/records.ts'
+import { STATE_SECTION } from '../../features/tenant/state-records.ts'
 import type { Damage } from '../../kv/engine/damage.ts'
 import type { Family } from '../../kv/engine/engine.ts'
 import type { Mend } from '../../kv/mend/mend.ts'
@@ -10,9 +13,6 @@ import { readTotals, SETTINGS, settingBounds, totalsKey } from '../../kv/meta/sc
 import type { ServiceName } from '../../kv/range/coprocessor.ts'
 import type { Reconciler } from '../../kv/range/reconcile.ts'
 import type { RecordTable } from '../../kv/records/contract.ts'
-import { SERVICES } from '../../services/index.ts'
-import { COMMON_SECTION, TENANT_SECTION } from '../../services/tenants/records.ts'
-import { STATE_SECTION } from '../../services/tenants/state-records.ts'
 
 /** What a node knows without its database. */
 export interface MendSources extends MetadataSources, Pick<RangeMendOptions, 'nowMs' | 'running'> {

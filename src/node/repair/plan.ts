@@ -1,8 +1,8 @@
 /** Decides from gossip when a damaged store may be given up. Stale input is safe, because Raft removes the voters. */
 
 import type { Keys } from '../../cluster/overlay/index.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
-import type { NodeId } from '../../model/ids.ts'
 
 /** What a node with a damaged store gossips. */
 export interface DamageReport {

@@ -6,7 +6,7 @@
 import { identityOf, parentOf } from '../../cluster/member-metadata.ts'
 import { isStateful } from '../../cluster/roles.ts'
 import type { MemberRecord } from '../../cluster/underlay/index.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { ClusterNode } from '../cluster-node.ts'
 import type { RangeNode } from '../range-node.ts'
 import { decodeReport } from './plan.ts'

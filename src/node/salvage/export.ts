@@ -1,9 +1,9 @@
 import { errorMessage } from '../../base/errors.ts'
+import { toBackupRecord } from '../../features/backup/export.ts'
+import type { BackupHeader, BackupRecord } from '../../features/backup/format/index.ts'
+import { RecordSequence } from '../../features/backup/format/validation.ts'
+import type { ExportParts } from '../../features/backup/stage.ts'
 import type { ExportPosition } from '../../inbox/index.ts'
-import { toBackupRecord } from '../../services/backup/export.ts'
-import type { BackupHeader, BackupRecord } from '../../services/backup/format/index.ts'
-import { RecordSequence } from '../../services/backup/format/validation.ts'
-import type { ExportParts } from '../../services/backup/stage.ts'
 import type { Findings } from './findings.ts'
 import { SALVAGED } from './key-spaces.ts'
 

@@ -1,12 +1,12 @@
+import type { StoredKeySpace } from '../../features/descriptor.ts'
+import { SERVICES } from '../../features/index.ts'
+import type { KeySpaceSalvage } from '../../features/salvage.ts'
 import type { Family } from '../../kv/engine/engine.ts'
 import { metaCoprocessor } from '../../kv/meta/index.ts'
 import { readRecord } from '../../kv/meta/schema.ts'
 import { appliedKey, decodeDescriptor, descriptorKey, recordOf } from '../../kv/range/schema.ts'
 import { decodeRecord, decodeRecordKey, kindOfKey } from '../../kv/records/schema.ts'
 import { decodeLogEntry, decodeState, indexOf, rangeOfKey, stateKey } from '../../kv/store/replica/raft-schema.ts'
-import type { StoredKeySpace } from '../../services/descriptor.ts'
-import { SERVICES } from '../../services/index.ts'
-import type { KeySpaceSalvage } from '../../services/salvage.ts'
 
 export const META_RANGE = { coprocessor: metaCoprocessor, label: 'settings, users and other metadata' }
 

@@ -5,12 +5,12 @@
 
 import { BrokerError } from '../../base/errors.ts'
 import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
+import { filesOf, TENANTS_KIND } from '../../features/tenant/file-fields.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { type Fields, type FileRecord, isWaiting } from '../../kv/files/decide.ts'
 import { allRecords, encodeFileRecord, fileRecord, hasReported, sectionOf } from '../../kv/files/records.ts'
 import type { MetaState, SettingChange } from '../../kv/meta/index.ts'
 import { META_LIMITS } from '../../kv/meta/limits.ts'
-import { filesOf, TENANTS_KIND } from '../../services/tenants/file-fields.ts'
 import { FIRST_USER_KIND } from './first-user-file.ts'
 
 /** Maximum compare-and-set attempts for one batch of records. */

@@ -12,12 +12,12 @@ import {
 import { digestOfHash } from '../../auth/builtin/first-user-marks.ts'
 import { decodeUser } from '../../auth/builtin/records.ts'
 import { civilNow } from '../../base/time/civil-time.ts'
+import { mayHaveBeenDeleted } from '../../features/audit/reader.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { defined, type Fields } from '../../kv/files/decide.ts'
 import { FileFollower, type FollowerParts } from '../../kv/files/follower.ts'
 import { digestField, fileRecord, sectionOf } from '../../kv/files/records.ts'
 import type { SettingChange } from '../../kv/meta/index.ts'
-import { mayHaveBeenDeleted } from '../../services/audit/reader.ts'
 
 export const FIRST_USER_KIND = 'first-user'
 const KEY = 'plugins.authBuiltin.firstUser'

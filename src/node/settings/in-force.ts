@@ -1,5 +1,7 @@
 /** Describes the stored values for `flockmq status`: which one is in force, where it came from, and what waits. */
 
+import { DEFAULT_TENANT, type TenantId } from '../../domain/ids.ts'
+import { FOR_GROUPS, settingOf, TENANTS_KIND } from '../../features/tenant/file-fields.ts'
 import { GROUP_KIND } from '../../groups/records.ts'
 import { SERVICE_RULES } from '../../kv/balance/rules.ts'
 import { textsOf } from '../../kv/controller/rules.ts'
@@ -15,9 +17,7 @@ import {
   valuesOfRecord,
 } from '../../kv/files/records.ts'
 import type { MetaState } from '../../kv/meta/index.ts'
-import { DEFAULT_TENANT, type TenantId } from '../../model/ids.ts'
 import type { SettingsComparison, StoredValue } from '../../rpc/generated/node.ts'
-import { FOR_GROUPS, settingOf, TENANTS_KIND } from '../../services/tenants/file-fields.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { USAGE_DAYS_DEFAULT, USAGE_KIND } from '../../tenant/usage/usage-retention.ts'
 import { agreedFields, countingFiles } from './agreed-values.ts'

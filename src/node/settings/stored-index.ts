@@ -1,9 +1,9 @@
 import { SortedMap } from '../../base/collections/sorted-map.ts'
 import { compareUtf16 } from '../../base/collections/top-k.ts'
+import { FOR_GROUPS, settingOf, TENANTS_KIND } from '../../features/tenant/file-fields.ts'
 import type { Fields } from '../../kv/files/decide.ts'
 import { fileRecord, sectionOf, valuesOfRecord } from '../../kv/files/records.ts'
 import type { MetaObserver, MetaState } from '../../kv/meta/index.ts'
-import { FOR_GROUPS, settingOf, TENANTS_KIND } from '../../services/tenants/file-fields.ts'
 
 /**
  * Indexes what the cluster has stored from `tenants` in the nodes' files, so that `flockmq status` reads few records. It

@@ -15,8 +15,8 @@ import type { Clock } from '../../base/time/clock.ts'
 import { identityOf, parentOf } from '../../cluster/member-metadata.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
 import type { UnderlayPort } from '../../cluster/underlay/index.ts'
+import type { NodeStatus } from '../../features/cluster/node-service/status.ts'
 import type { SettingDifference } from '../../rpc/generated/node.ts'
-import type { NodeStatus } from '../../services/cluster/node-service/status.ts'
 import { TOKENS_KEY, type TrustItem } from './item.ts'
 
 /** The prefix of the gossip keys, and of the keys of differences. Older releases relay them, and read none. */

@@ -1,8 +1,8 @@
 import { hasMatchingRole } from '../../cluster/roles.ts'
 import { createDistClient, DIST_SERVICE, type DistClient, DistServer, legacyDist } from '../../dist/index.ts'
+import { toStoredMessage } from '../../features/messages/proto.ts'
 import { INBOX_SERVICE, InboxClient, InboxServer, legacyInbox, serveLegacyInbox } from '../../inbox/index.ts'
 import { StoredSubscriptions } from '../../mqtt/index.ts'
-import { toStoredMessage } from '../../services/messages/proto.ts'
 import type { NodeParts } from './parts.ts'
 
 /**

@@ -1,8 +1,8 @@
 import type { MemberProfile, MemberRegistry } from '../../cluster/member-list.ts'
-import type { NodeId } from '../../model/ids.ts'
-import { ProfileWriter, storedProfile } from '../../services/cluster/profiles.ts'
-import { Replacement, type SuccessionStore } from '../../services/cluster/replacement.ts'
-import type { Decommissioner } from '../../services/ranges/decommission.ts'
+import type { NodeId } from '../../domain/ids.ts'
+import { ProfileWriter, storedProfile } from '../../features/cluster/profiles.ts'
+import { Replacement, type SuccessionStore } from '../../features/cluster/replacement.ts'
+import type { Decommissioner } from '../../features/ranges/decommission.ts'
 import type { KnownNode } from '../data-dir/address-book.ts'
 import { hasCurrentMetadata, type NodeParts } from './parts.ts'
 

@@ -1,6 +1,6 @@
+import type { ApplyResult } from '../../features/config/routes.ts'
 import type { MqttParts } from '../../mqtt/index.ts'
 import type { SettingsComparison } from '../../rpc/generated/node.ts'
-import type { ApplyResult } from '../../services/config/routes.ts'
 import { agreedSubjects, applyAgreedValues } from '../settings/agreed-values.ts'
 import { agreedChanges, type InForceParts, storedValues } from '../settings/in-force.ts'
 import type { NodeParts } from './parts.ts'

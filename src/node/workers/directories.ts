@@ -6,7 +6,7 @@
 import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { syncDirectory } from '../../base/io/sync-directory.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import { readFormat } from '../data-dir/data-dir.ts'
 import { dataDirectoryError } from '../data-dir/errors.ts'
 import { readRecord } from '../data-dir/node-record.ts'

@@ -1,16 +1,16 @@
 import { unreachable } from '../../base/assert.ts'
 import { asBuffer } from '../../base/bytes/binary.ts'
 import { lastTimestamp } from '../../base/time/hlc.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import { type Message, messageBytes } from '../../domain/message.ts'
+import { isPresenceState } from '../../domain/presence.ts'
+import { crossed, thresholds } from '../../domain/thresholds.ts'
 import { compareBytes, earlierEnd, keyAfter, laterStart, within } from '../../kv/engine/bytes.ts'
 import type { Bounds, Write } from '../../kv/engine/engine.ts'
 import { readFirst } from '../../kv/engine/scan.ts'
 import type { Coprocessor, MutateContext, Mutation, QueryContext, Reader } from '../../kv/range/coprocessor.ts'
 import { PendingWritesReader } from '../../kv/range/pending-writes-reader.ts'
 import { isTenantRemoval, type TenantRemoval, withTenantRemoval } from '../../kv/range/tenant-removal.ts'
-import type { TenantId } from '../../model/ids.ts'
-import { type Message, messageBytes } from '../../model/message.ts'
-import { isPresenceState } from '../../model/presence.ts'
-import { crossed, thresholds } from '../../model/thresholds.ts'
 import {
   type ClearCommand,
   decodeCommands,

@@ -1,4 +1,4 @@
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type { Verdict } from './matcher.ts'
 import { afterSubtree, tenantStart, topicKey } from './schema.ts'
 

@@ -1,5 +1,5 @@
-import type { TenantId } from '../../model/ids.ts'
-import { hasWildcard } from '../../model/topic.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import { hasWildcard } from '../../domain/topic.ts'
 import { afterSubtree, levelBytes, tenantStart, topicKey, topicOf } from './schema.ts'
 
 /**
@@ -18,7 +18,7 @@ const WILDCARD = /[+#]/
  * The cursor seeks directly to the filter's literal levels. It skips topics with too many levels, and `$` topics that a
  * wildcard must not match. No topics are kept in memory.
  *
- * The results must agree with `topicMatches` in `model/topic.ts`.
+ * The results must agree with `topicMatches` in `domain/topic.ts`.
  */
 export class TopicMatcher {
   /** The key range [start, end) that contains all topics that can match the filter. */

@@ -1,8 +1,8 @@
+import { isValidTopicName } from '../../domain/topic.ts'
 import { equalKeys, within } from '../../kv/engine/bytes.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
 import { BoundedReader } from '../../kv/range/boundary.ts'
 import { demand, type Pass, under } from '../../kv/range/reconcile.ts'
-import { isValidTopicName } from '../../model/topic.ts'
 import { readLastValue } from './last-value.ts'
 import {
   afterUsageIndex,

@@ -1,9 +1,9 @@
 import { asBuffer } from '../../base/bytes/binary.ts'
 import { hashText } from '../../base/bytes/hash.ts'
 import { BrokerError } from '../../base/errors.ts'
+import type { TenantId } from '../../domain/ids.ts'
+import { type Message, messageBytes, NO_EXPIRY, readMessage, writeMessage } from '../../domain/message.ts'
 import type { Bounds } from '../../kv/engine/engine.ts'
-import type { TenantId } from '../../model/ids.ts'
-import { type Message, messageBytes, NO_EXPIRY, readMessage, writeMessage } from '../../model/message.ts'
 import { sharedCopy } from './shared-copy.ts'
 
 /**

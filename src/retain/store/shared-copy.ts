@@ -1,5 +1,5 @@
 import { setBounded } from '../../base/collections/bounded-map.ts'
-import { THRESHOLD_DEFAULTS } from '../../model/thresholds.ts'
+import { THRESHOLD_DEFAULTS } from '../../domain/thresholds.ts'
 
 const COPIES_MAX = 256
 const copies = new Map<string, WeakRef<Buffer>>()

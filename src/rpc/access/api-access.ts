@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import { type ApiRole, includesRole } from './api-roles.ts'
 
 export { API_ROLES, type ApiRole } from './api-roles.ts'

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net'
 import { connect } from 'node:tls'
 import type { ChannelCredentials } from '@grpc/grpc-js'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import { commonProtection, type Protection, type ProtectionSettings, protectionsOf } from '../protection.ts'
 import { certificateClientTls, preSharedKeyOf, secretClientTls, type TlsOptions } from './credentials.ts'
 import { grpc } from './library.ts'

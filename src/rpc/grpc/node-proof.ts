@@ -1,4 +1,4 @@
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { Authenticator } from '../link/core/index.ts'
 
 /**

@@ -1,4 +1,4 @@
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { LinkKind } from '../contract.ts'
 
 /** The write side of a connection between two nodes. It preserves order, but does not guarantee delivery. */

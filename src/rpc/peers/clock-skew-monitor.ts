@@ -1,6 +1,6 @@
 import type { Logger } from '../../base/logging.ts'
 import type { ClusterClock } from '../../cluster/time/cluster-clock.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { PeerClocks, Peers, RoundTripListener } from '../contract.ts'
 import { CLOCK_SKEW_MS_MAX, type ClockVerdict } from '../link/core/index.ts'
 import { ClockSync } from './clock-sync.ts'

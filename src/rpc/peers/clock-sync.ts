@@ -1,6 +1,6 @@
 import { BackgroundTask, type When } from '../../base/scheduling/background-task.ts'
 import { type ClockSample, type ClusterClock, TOLERANCE_MS, WALL_MS_MAX } from '../../cluster/time/cluster-clock.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import { CHANNEL } from '../channels.ts'
 import type { Codec, Peers, RequestChannel, RoundTripListener } from '../contract.ts'
 import { compareClocks } from '../link/core/index.ts'

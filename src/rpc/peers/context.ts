@@ -1,7 +1,7 @@
 import type { Logger } from '../../base/logging.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
 import type { ClusterClock } from '../../cluster/time/cluster-clock.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { LinkKind, LinkState } from '../contract.ts'
 import type { Authenticator, ClockVerdict, LinkMetrics, LinkOptions } from '../link/core/index.ts'
 import type { LinkTransport } from '../link/transport.ts'

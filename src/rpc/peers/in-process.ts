@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type {
   Codec,
   IncomingCall,

@@ -1,5 +1,5 @@
 import { DeadlineTimer } from '../../base/time/deadline-timer.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import { type AcceptedSession, Acceptor, type AcceptorInput } from '../link/core/index.ts'
 import { packetCodec } from '../link/packet-codec.ts'
 import type { AcceptedWire, WireEvents } from '../link/transport.ts'

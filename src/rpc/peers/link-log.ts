@@ -1,4 +1,4 @@
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { DiscardReason, LinkKind, LinkState } from '../contract.ts'
 import type { PeersOptions } from './context.ts'
 

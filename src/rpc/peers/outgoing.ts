@@ -1,6 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import { DeadlineTimer } from '../../base/time/deadline-timer.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { DiscardReason, LinkKind, LinkState, MessageChannel, SendResult } from '../contract.ts'
 import { FRAME_HEADER_BYTES, Initiator, type InitiatorInput, type OutFrame } from '../link/core/index.ts'
 import { packetCodec } from '../link/packet-codec.ts'

@@ -2,7 +2,7 @@ import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { MetricSink } from '../../base/metrics.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type {
   CallOptions,
   DiscardObserver,

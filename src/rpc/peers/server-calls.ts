@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { Codec, IncomingCall, StreamSink } from '../contract.ts'
 import { errorCodec } from './error-codec.ts'
 import type { FrameSender } from './frame-sender.ts'

@@ -1,4 +1,4 @@
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 
 /**
  * One instance of a service, as advertised through gossip. The information may be stale: the instance may have stopped

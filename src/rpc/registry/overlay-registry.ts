@@ -1,7 +1,7 @@
 import { rpcAddressOf } from '../../cluster/member-metadata.ts'
 import type { Agent, AgentMember, Overlay } from '../../cluster/overlay/index.ts'
 import type { Metadata, UnderlayPort } from '../../cluster/underlay/index.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { ServiceInstance, ServiceRegistry } from './contract.ts'
 
 interface Service {

@@ -2,7 +2,7 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
 import type { Member } from '../../cluster/member-list.ts'
 import { shownState } from '../../cluster/underlay/index.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import { LISTING_MS } from '../no-response.ts'
 import type { ServiceRegistry } from '../registry/contract.ts'
 import type {

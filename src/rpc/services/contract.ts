@@ -1,6 +1,6 @@
 import type { BrokerError } from '../../base/errors.ts'
 import type { Member } from '../../cluster/member-list.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import type { ApiCaller, ApiRole } from '../access/api-access.ts'
 import type { Charge } from '../access/caller-memory.ts'
 

@@ -5,7 +5,7 @@
 
 import { Fifo } from '../../base/collections/fifo.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { Message } from '../../model/message.ts'
+import type { Message } from '../../domain/message.ts'
 import type { StreamRef, StreamStore } from '../contract.ts'
 
 /** Twice what the range's client sends ahead, so that a single tenant keeps the range busy. */

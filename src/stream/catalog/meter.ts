@@ -1,6 +1,6 @@
 import type { MetricSink } from '../../base/metrics.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type { StoredBytes, Stream, StreamStore } from '../contract.ts'
 import type { LocalCopy } from './local-copy.ts'
 import type { StreamRecorder } from './recorder.ts'

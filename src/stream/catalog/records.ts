@@ -7,8 +7,8 @@
 
 import { isMapping } from '../../base/options/mapping.ts'
 import { jsonOrNull } from '../../base/text/json.ts'
+import { FORMER_SIZE_LIMIT } from '../../domain/stream-size-limit.ts'
 import type { CatalogKind } from '../../kv/catalog/kind.ts'
-import { FORMER_SIZE_LIMIT } from '../../model/stream-size-limit.ts'
 import type { Stream } from '../contract.ts'
 
 export { keyOf } from '../../kv/catalog/kind.ts'

@@ -1,7 +1,7 @@
 /** Formats CSV for spreadsheets. The node's download and the CLI both use it. */
 import { stringify } from 'csv-stringify/sync'
-import { unframed } from '../../model/payload/json.ts'
-import { DECIMAL } from '../../model/payload/numbers.ts'
+import { unframed } from '../../domain/payload/json.ts'
+import { DECIMAL } from '../../domain/payload/numbers.ts'
 import type { Field } from './names.ts'
 import type { FieldRow, FieldValue, Gap } from './rows.ts'
 

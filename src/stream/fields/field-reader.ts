@@ -1,8 +1,8 @@
-/** Reads the fields of messages. This is the hot path of a query (bench/features/streams): each payload is parsed at most once. */
+/** Reads the fields of messages. This is the hot path of a query (bench/features/stream): each payload is parsed at most once. */
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../../base/bytes/binary.ts'
-import type { Message } from '../../model/message.ts'
-import { BINARY, converted, PayloadFields } from '../../model/payload/fields.ts'
+import type { Message } from '../../domain/message.ts'
+import { BINARY, converted, PayloadFields } from '../../domain/payload/fields.ts'
 import type { Field } from './names.ts'
 import type { FieldTotals, FieldValue } from './rows.ts'
 

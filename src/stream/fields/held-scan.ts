@@ -6,7 +6,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import { type TimeSource, toCivil } from '../../base/time/civil-time.ts'
 import type { TimeZone } from '../../base/time/time-zone.ts'
-import { hasWildcard } from '../../model/topic.ts'
+import { hasWildcard } from '../../domain/topic.ts'
 import type { StreamRecord } from '../contract.ts'
 import { recordBytes } from '../span.ts'
 import type { MemoryBudget } from './aggregator.ts'

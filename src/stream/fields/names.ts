@@ -1,5 +1,5 @@
 import { invalidInput } from '../../base/text/invalid-input.ts'
-import { parseFieldPath, parseTopicLevel, parseUserProperty } from '../../model/field-path.ts'
+import { parseFieldPath, parseTopicLevel, parseUserProperty } from '../../domain/field-path.ts'
 
 export const FIELDS_MAX = 32
 /** Maximum characters of one field's name. */

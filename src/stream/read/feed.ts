@@ -1,4 +1,4 @@
-import { FilterIndex } from '../../model/filter-index.ts'
+import { FilterIndex } from '../../domain/filter-index.ts'
 import type { StreamRef } from '../contract.ts'
 import { partitionsFor } from '../span.ts'
 import { type Follower, Tail, type TailParts } from './tail.ts'

@@ -1,6 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import type { NodeId } from '../../model/ids.ts'
+import type { NodeId } from '../../domain/ids.ts'
 import { CHANNEL, type IncomingCall, jsonCodec, type Peers, type RequestChannel } from '../../rpc/index.ts'
 import type { StreamRef, StreamStore } from '../contract.ts'
 

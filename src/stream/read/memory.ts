@@ -1,5 +1,5 @@
+import { NO_BYTES } from '../../domain/message.ts'
 import type { ReadBudget } from '../../kv/flow/read-budget.ts'
-import { NO_BYTES } from '../../model/message.ts'
 import type { StreamRecord } from '../contract.ts'
 import { recordBytes } from '../span.ts'
 

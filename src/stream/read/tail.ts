@@ -1,6 +1,6 @@
 import { backoffMs } from '../../base/scheduling/backoff.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
-import type { FilterIndex } from '../../model/filter-index.ts'
+import type { FilterIndex } from '../../domain/filter-index.ts'
 import type { Jump, PartitionPage, StreamRef, StreamStore } from '../contract.ts'
 import { BOUNDS_ONLY } from '../span.ts'
 import type { LongPolls } from './long-poll.ts'

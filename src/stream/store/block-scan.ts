@@ -1,9 +1,9 @@
 import { asBuffer } from '../../base/bytes/binary.ts'
+import { readTopic, topicStartsWith } from '../../domain/message.ts'
+import { hasWildcard, topicMatches } from '../../domain/topic.ts'
 import type { Cursor } from '../../kv/engine/engine.ts'
 import { getMany } from '../../kv/range/boundary.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
-import { readTopic, topicStartsWith } from '../../model/message.ts'
-import { hasWildcard, topicMatches } from '../../model/topic.ts'
 import {
   INDEXED_LENGTH_MAX,
   indexedTopic,

@@ -8,7 +8,7 @@
  */
 import { asBuffer, BinaryReader, BinaryWriter, binaryFormat } from '../../base/bytes/binary.ts'
 import { shortLived } from '../../base/bytes/slab.ts'
-import { type Message, messageBytes, readTopic, STORED_MESSAGE, writeMessage } from '../../model/message.ts'
+import { type Message, messageBytes, readTopic, STORED_MESSAGE, writeMessage } from '../../domain/message.ts'
 import type { StreamRecord } from '../contract.ts'
 import { indexedTopic, indexKey } from './schema.ts'
 

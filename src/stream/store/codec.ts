@@ -1,7 +1,7 @@
 import { asBuffer, type BinaryReader, type BinaryWriter } from '../../base/bytes/binary.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type { StepResponse } from '../../kv/range/tenant-removal.ts'
 import { createEntryReader, createEntryWriter } from '../../kv/range/wire.ts'
-import type { TenantId } from '../../model/ids.ts'
 import type { AppendOutcome } from '../contract.ts'
 import type { PartitionName, Segment, Totals } from './schema.ts'
 

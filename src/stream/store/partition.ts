@@ -1,8 +1,8 @@
 // Hot path: every recorded message passes through `#add` on every replica.
 
 import { unreachable } from '../../base/assert.ts'
+import { NO_BYTES } from '../../domain/message.ts'
 import { within } from '../../kv/engine/bytes.ts'
-import { NO_BYTES } from '../../model/message.ts'
 import { type Block, encodeBlock, indexKeysOf } from './block.ts'
 import type { HeadCommand, Purged, StreamResponse } from './codec.ts'
 import { countMarks, Deduplicator, nextGeneration } from './dedup.ts'

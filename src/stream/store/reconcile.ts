@@ -1,10 +1,10 @@
+import { readMessage } from '../../domain/message.ts'
+import { NO_SIZE_LIMIT } from '../../domain/stream-size-limit.ts'
+import { isValidTopicName } from '../../domain/topic.ts'
 import { subtract, within } from '../../kv/engine/bytes.ts'
 import { rowsOf } from '../../kv/engine/scan.ts'
 import { PendingWritesReader } from '../../kv/range/pending-writes-reader.ts'
 import { demand, type Pass, describeTotals as text, under } from '../../kv/range/reconcile.ts'
-import { readMessage } from '../../model/message.ts'
-import { NO_SIZE_LIMIT } from '../../model/stream-size-limit.ts'
-import { isValidTopicName } from '../../model/topic.ts'
 import { decodeBlock, indexKeysOf } from './block.ts'
 import { Partition } from './partition.ts'
 import {

@@ -19,10 +19,10 @@
 import { asBuffer, BinaryReader, BinaryWriter, binaryFormat } from '../../base/bytes/binary.ts'
 import { shortLived } from '../../base/bytes/slab.ts'
 import { utf8Length, writeUtf8 } from '../../base/bytes/utf8.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type { Span } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import type { Marks } from '../../kv/range/dedup-marks.ts'
-import type { TenantId } from '../../model/ids.ts'
 import type { Jump, PartitionStatus, StreamRef } from '../contract.ts'
 
 export const AREA = { segments: 0x73, head: 0x7a } as const

@@ -1,6 +1,6 @@
 import { heapCapacity } from '../../base/collections/capacity.ts'
 import { nextMultiple } from '../../base/time/next-multiple.ts'
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import { ReceivedReports } from './received-reports.ts'
 import { limitOf, type QuotaLimits, type Resource, STORED, type StoredUsage, type TotalName } from './resources.ts'
 import { fairShare } from './shares.ts'

@@ -1,4 +1,4 @@
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import { HEARTBEAT_MS } from './report-sender.ts'
 import type { TotalName } from './resources.ts'
 import {

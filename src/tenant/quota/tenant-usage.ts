@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import { GaugeQuota } from './gauge-quota.ts'
 import { lazyRecords } from './lazy-record.ts'
 import { RateQuota } from './rate-quota.ts'

@@ -1,5 +1,5 @@
 /** The messages with which nodes exchange their tenants' quota usage. They travel as JSON. */
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type { Resource } from './resources.ts'
 
 /**

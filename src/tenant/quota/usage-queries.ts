@@ -1,5 +1,5 @@
 import type { Clock } from '../../base/time/clock.ts'
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 import type { QuotaExchange } from './report-sender.ts'
 import type { QueryResponse } from './usage-messages.ts'
 

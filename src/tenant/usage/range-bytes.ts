@@ -1,4 +1,4 @@
-import type { TenantId } from '../../model/ids.ts'
+import type { TenantId } from '../../domain/ids.ts'
 
 /** The bytes that each tenant stores in this node's replicas of one key space. Ranges are named by their ids. */
 export interface RangeBytes {

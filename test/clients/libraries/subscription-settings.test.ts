@@ -2,7 +2,7 @@
 import { connect as connectMqtt, type IClientOptions, type IPublishPacket, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import type { Result } from '../../../src/api-client/client.ts'
-import type { QoS } from '../../../src/model/message.ts'
+import type { QoS } from '../../../src/domain/message.ts'
 import { runCli } from '../../modules/cli/run-cli.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
 import { repeatIfAllowed } from '../../support/repeat.ts'

@@ -1,6 +1,6 @@
 /** Who may read, write and delete the certificates of a Sparkplug Aware tenant. */
 import { describe, expect, test } from 'vitest'
-import { originalFilter } from '../../../src/model/sparkplug.ts'
+import { originalFilter } from '../../../src/domain/sparkplug.ts'
 import { repeatIfAllowed } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
 import { CERTIFICATES, type Client, PERSISTENT, Tenant, untilReceived, useBroker } from './rig.ts'

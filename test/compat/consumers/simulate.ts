@@ -1,6 +1,6 @@
 /** Runs one scenario. builds.ts replaces `BrokerWorld` and `settle` with a release's own, so use only what all releases have. */
 import { seededRandom } from '../../../src/base/time/clock.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { type Attempt, NEVER, Worker } from '../../faults/chaos/consumers/worker.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from '../../simulation/world/scripted-client.ts'
 import { settle } from '../../simulation/world/settled-cluster.ts'

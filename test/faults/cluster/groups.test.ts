@@ -6,7 +6,7 @@ import mqtt, { type IClientOptions, type MqttClient } from 'mqtt'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { type Broker, startBroker } from '../../../src/index.ts'
 import { runCli } from '../../modules/cli/run-cli.ts'
-import { recordsOf } from '../../modules/services/backup/sample.ts'
+import { recordsOf } from '../../modules/features/backup/sample.ts'
 import { until } from '../../support/wait.ts'
 
 const TOKEN = 'admin-5c1f0e7a9d2b48'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { Health } from '../../../src/cluster/health.ts'
-import type { RangeList } from '../../../src/services/ranges/views.ts'
+import type { RangeList } from '../../../src/features/ranges/views.ts'
 import { runCli } from '../../modules/cli/run-cli.ts'
 import { using } from '../../support/fleet.ts'
 import type { NodeProcess } from '../../support/node-process.ts'

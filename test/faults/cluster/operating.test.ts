@@ -1,6 +1,6 @@
 import { beforeAll, expect, test } from 'vitest'
-import type { StoreList } from '../../../src/services/ranges/stores.ts'
-import type { RangeInfo, RangeList } from '../../../src/services/ranges/views.ts'
+import type { StoreList } from '../../../src/features/ranges/stores.ts'
+import type { RangeInfo, RangeList } from '../../../src/features/ranges/views.ts'
 import { builtMain } from '../../support/build.ts'
 import { using } from '../../support/fleet.ts'
 import { repeatCommand } from '../../support/repeat.ts'

@@ -1,7 +1,7 @@
 import { connect as begin, type IConnackPacket, type IDisconnectPacket, type MqttClient } from 'mqtt'
 import { expect, test } from 'vitest'
+import type { RebalanceInfo } from '../../../src/features/maintenance/rebalance.ts'
 import type { ServiceInstance } from '../../../src/rpc/index.ts'
-import type { RebalanceInfo } from '../../../src/services/maintenance/rebalance.ts'
 import type { Finished } from '../../modules/cli/run-cli.ts'
 import { accepted } from '../../support/accepted.ts'
 import { using } from '../../support/fleet.ts'

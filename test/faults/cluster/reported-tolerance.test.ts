@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { NodeStatus } from '../../../src/services/cluster/node-service/status.ts'
-import type { ClusterOverview } from '../../../src/services/overview/monitor.ts'
+import type { NodeStatus } from '../../../src/features/cluster/node-service/status.ts'
+import type { ClusterOverview } from '../../../src/features/overview/monitor.ts'
 import { using } from '../../support/fleet.ts'
 import { until } from '../../support/wait.ts'
 

@@ -1,7 +1,7 @@
 import mqtt, { type MqttClient } from 'mqtt'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Health } from '../../../src/cluster/health.ts'
-import type { ClusterOverview } from '../../../src/services/overview/monitor.ts'
+import type { ClusterOverview } from '../../../src/features/overview/monitor.ts'
 import { Fleet } from '../../support/fleet.ts'
 import { Network } from '../../support/network.ts'
 import type { NodeProcess } from '../../support/node-process.ts'

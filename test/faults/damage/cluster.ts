@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import type { RangeInfo, RangeList } from '../../../src/services/ranges/views.ts'
+import type { RangeInfo, RangeList } from '../../../src/features/ranges/views.ts'
 import { Fleet } from '../../support/fleet.ts'
 import type { NodeProcess } from '../../support/node-process.ts'
 import type { EngineName } from './plan.ts'

@@ -1,6 +1,6 @@
 import { cpSync, existsSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import type { RangeInfo } from '../../../src/services/ranges/views.ts'
+import type { RangeInfo } from '../../../src/features/ranges/views.ts'
 import { Violation } from '../../simulation/stores/violation.ts'
 import type { NodeProcess } from '../../support/node-process.ts'
 import { type Cluster, lead, rangesOf, requestLead, requireReplicated } from './cluster.ts'

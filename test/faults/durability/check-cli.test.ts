@@ -10,10 +10,10 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
+import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
 import { inboxStart } from '../../../src/inbox/index.ts'
 import { KIND_QUEUE_STATE, withKind } from '../../../src/inbox/store/schema.ts'
 import { RocksEngine } from '../../../src/kv/engine/rocksdb/engine.ts'
-import type { InboxId, TenantId } from '../../../src/model/ids.ts'
 import { ANY_PORTS, endAll, runCli, spawnCli } from '../../modules/cli/run-cli.ts'
 import { builtMain } from '../../support/build.ts'
 import { ProcessNode } from './process-node.ts'

@@ -1,6 +1,7 @@
 import { beforeAll, describe, expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { routeCoprocessor } from '../../../src/dist/index.ts'
+import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
 import { decodeGroup, encodeGroup } from '../../../src/inbox/groups/store/group-record.ts'
 import { groupInbox, inboxCoprocessor, inboxStart } from '../../../src/inbox/index.ts'
 import { decodeQueueState, encodeQueueState, type QueueState } from '../../../src/inbox/queue/store/queue-record.ts'
@@ -29,7 +30,6 @@ import {
   stateKey,
 } from '../../../src/kv/store/replica/raft-schema.ts'
 import { Store } from '../../../src/kv/store/store.ts'
-import type { InboxId, TenantId } from '../../../src/model/ids.ts'
 import { retainCoprocessor } from '../../../src/retain/index.ts'
 import { topicKey } from '../../../src/retain/store/schema.ts'
 import { World } from '../../simulation/simulator/world.ts'

@@ -1,4 +1,4 @@
-import { topicMatches } from '../../../src/model/topic.ts'
+import { topicMatches } from '../../../src/domain/topic.ts'
 
 /**
  * The outcome of a publish: `ok` if acknowledged, `failed` if refused with a reason code, `unknown` if there was no

@@ -1,5 +1,5 @@
 import type { IPublishPacket, Packet } from 'mqtt-packet'
-import { parseSharedFilter } from '../../../src/model/topic.ts'
+import { parseSharedFilter } from '../../../src/domain/topic.ts'
 import type { Session } from './checker.ts'
 import { idOf, Peer, type PeerOptions, reasonOf } from './peer.ts'
 

@@ -1,6 +1,6 @@
 /** The remedies that `doctor` names. Each applies only to a finding whose text gives that advice. */
 import { existsSync, rmSync } from 'node:fs'
-import type { Finding } from '../../../src/services/doctor/report.ts'
+import type { Finding } from '../../../src/features/doctor/report.ts'
 import type { Host } from '../../support/hosts.ts'
 import { command, type Site } from './site.ts'
 

@@ -3,7 +3,7 @@
 import { randomBytes, X509Certificate } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
-import type { DoctorReport } from '../../../src/services/doctor/report.ts'
+import type { DoctorReport } from '../../../src/features/doctor/report.ts'
 import { DAY_MS, type Host } from '../../support/hosts.ts'
 import { until } from '../../support/wait.ts'
 import type { Kind } from './plan.ts'

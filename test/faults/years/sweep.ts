@@ -1,7 +1,7 @@
 /** Runs a plan, and checks the cluster after each step. */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { DoctorReport, Finding } from '../../../src/services/doctor/report.ts'
+import type { DoctorReport, Finding } from '../../../src/features/doctor/report.ts'
 import { COMMAND_PAUSE_MS, type Host, Hosts, type HostsOptions } from '../../support/hosts.ts'
 import { until } from '../../support/wait.ts'
 import { Checker } from './checker.ts'

@@ -2,11 +2,11 @@
 import { Ajv2020 } from 'ajv/dist/2020.js'
 import { beforeAll, expect, test } from 'vitest'
 import { DIST_SERVICE } from '../../../src/dist/index.ts'
+import { NODE_SERVICE } from '../../../src/features/cluster/node-service/service.ts'
 import { INBOX_SERVICE } from '../../../src/inbox/index.ts'
 import { MQTT_SERVICE } from '../../../src/mqtt/index.ts'
 import { RETAIN_SERVICE } from '../../../src/retain/index.ts'
 import type { Access } from '../../../src/rpc/access/api-roles.ts'
-import { NODE_SERVICE } from '../../../src/services/cluster/node-service/service.ts'
 import { startBroker } from '../../support/broker.ts'
 import { type Described, eventsOf, fetchOperations, type JsonSchema } from './response-schemas.ts'
 

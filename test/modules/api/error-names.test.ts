@@ -4,7 +4,7 @@ import { withNodeNamesInErrors } from '../../../src/api/route-wrappers.ts'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import { NodeNames } from '../../../src/cluster/node-names.ts'
-import { NODE_SERVICE } from '../../../src/services/cluster/node-service/service.ts'
+import { NODE_SERVICE } from '../../../src/features/cluster/node-service/service.ts'
 import { InProcessServices } from '../rpc/service-rig.ts'
 
 const members = [{ id: '3bfc5946-97a3', name: 'n3', state: 'alive', roles: [] }] as unknown as Member[]

@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { expect, onTestFinished, test } from 'vitest'
 import type { ApiRoute } from '../../../src/api/index.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { TenantStates } from '../../../src/tenant/index.ts'
 import { echo, openTestApi, token } from './helpers.ts'
 

@@ -4,7 +4,7 @@ import { type Acl, AclIndex, type ClientAcl } from '../../../src/auth/acl.ts'
 import type { AclSubject } from '../../../src/auth/acl-template.ts'
 import { TopicTemplate } from '../../../src/auth/acl-template.ts'
 import { parseAclFile } from '../../../src/auth/users-file.ts'
-import { isValidTopicFilter, topicMatches } from '../../../src/model/topic.ts'
+import { isValidTopicFilter, topicMatches } from '../../../src/domain/topic.ts'
 
 const ALICE: AclSubject = { tenant: 'acme', user: 'alice', clientId: 'c1' }
 

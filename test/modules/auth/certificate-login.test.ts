@@ -4,7 +4,7 @@ import { encodeRole, encodeUser } from '../../../src/auth/builtin/records.ts'
 import type { CertificateMapping } from '../../../src/auth/identity.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
 import { loadConfig } from '../../../src/config/index.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { MemoryRecords } from '../../support/memory-records.ts'
 import { authRequest } from '../plugin/helpers.ts'
 

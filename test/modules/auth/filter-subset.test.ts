@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { filterCovers, filtersOverlap } from '../../../src/auth/filter-subset.ts'
-import { isValidTopicFilter, topicMatches } from '../../../src/model/topic.ts'
+import { isValidTopicFilter, topicMatches } from '../../../src/domain/topic.ts'
 
 /**
  * Topics of up to 4 of these levels distinguish all filters of up to 3 levels over {a, b, ''}, because they add a

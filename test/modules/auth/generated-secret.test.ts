@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { generateSecret, isGeneratedSecret } from '../../../src/auth/generated-secret.ts'
 import { parseStoredPassword, verifyPassword } from '../../../src/auth/password.ts'
-import { formatSecrets } from '../../../src/services/users/secrets-csv.ts'
+import { formatSecrets } from '../../../src/features/users/secrets-csv.ts'
 
 test('every character after the prefix of a secret is random, and so is its salt', () => {
   const secrets = Array.from({ length: 3_000 }, generateSecret)

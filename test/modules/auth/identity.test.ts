@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { type CertificateMapping, NO_CERTIFICATE_MAPPING, readClaim } from '../../../src/auth/identity.ts'
 import { NoAuth } from '../../../src/auth/none.ts'
 import { isLoopback } from '../../../src/base/net/loopback.ts'
-import { isTenantName } from '../../../src/model/ids.ts'
+import { isTenantName } from '../../../src/domain/ids.ts'
 import { authRequest } from '../plugin/helpers.ts'
 
 const CERTIFICATE = { commonName: 'dev-1', subject: { CN: 'dev-1', O: 'acme', OU: 'a/b' }, fingerprint: 'f' }

@@ -61,7 +61,7 @@ test('an exiting node writes the log lines that it has buffered', async () => {
 })
 
 test('commands end through exitAfterOutput', () => {
-  const files = globSync(['src/main.ts', 'src/cli/**/*.ts', 'src/services/**/*.ts'])
+  const files = globSync(['src/main.ts', 'src/cli/**/*.ts', 'src/features/**/*.ts'])
   expect(files.filter((file) => readFileSync(file, 'utf8').includes('process.exit(')).sort()).toEqual([
     // A second signal exits immediately.
     'src/cli/bench/flags.ts',
@@ -70,6 +70,6 @@ test('commands end through exitAfterOutput', () => {
     'src/cli/exit.ts',
     'src/cli/node-commands.ts',
     // It calls `afterOutput` itself.
-    'src/services/users/cli/import.ts',
+    'src/features/users/cli/import.ts',
   ])
 })

@@ -3,7 +3,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
-import { formatInBothZones, zoneAdvice } from '../../../src/services/streams/cli/times.ts'
+import { formatInBothZones, zoneAdvice } from '../../../src/features/stream/cli/times.ts'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
 import { rawConnect } from '../../support/raw-connect.ts'
 import { ALLOW_ALL } from '../../support/roles.ts'

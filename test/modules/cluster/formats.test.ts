@@ -10,7 +10,7 @@ import type { Address, ClusterId } from '../../../src/cluster/underlay/index.ts'
 import { FrameReader, frameOf } from '../../../src/cluster/underlay/shell/frames.ts'
 import { Keyring } from '../../../src/cluster/underlay/shell/keyring.ts'
 import { type SavedState, StateFile } from '../../../src/cluster/underlay/shell/state-file.ts'
-import type { NodeId } from '../../../src/model/ids.ts'
+import type { NodeId } from '../../../src/domain/ids.ts'
 import { expectFrozen, frozen } from '../../support/formats.ts'
 
 // The message formats of both layers are frozen in their own wire tests.

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { StorageNodes } from '../../../src/cluster/storage-nodes.ts'
 import type { Address, MemberState, StorageNode } from '../../../src/cluster/underlay/core/index.ts'
-import type { NodeId } from '../../../src/model/ids.ts'
+import type { NodeId } from '../../../src/domain/ids.ts'
 import { World } from '../../simulation/simulator/world.ts'
 
 function member(name: string, state: MemberState, address: string) {

@@ -9,11 +9,11 @@ import { hashPasswordForMosquitto } from '../../../src/auth/password.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { configSourceOf } from '../../../src/cli/load-config.ts'
 import { type LoadedConfig, loadConfig, planReload } from '../../../src/config/index.ts'
-import { DEFAULT_TENANT } from '../../../src/model/ids.ts'
+import { DEFAULT_TENANT } from '../../../src/domain/ids.ts'
+import { createAuthority, issueServer } from '../../../src/features/certificates/pki/issue.ts'
 import type { RunningNode } from '../../../src/node/contract.ts'
 import { openDataDirectory } from '../../../src/node/data-dir/data-dir.ts'
 import { startNode } from '../../../src/node/index.ts'
-import { createAuthority, issueServer } from '../../../src/services/certificates/pki/issue.ts'
 import { until } from '../../support/wait.ts'
 
 describe('planReload', () => {

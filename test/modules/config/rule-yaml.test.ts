@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { parseConfigText } from '../../../src/config/config-file.ts'
 import { checkRuleList } from '../../../src/config/schema-rules.ts'
+import { RuleFile } from '../../../src/features/rules/cli/file.ts'
 import { parseRules } from '../../../src/rules/compile.ts'
-import { RuleFile } from '../../../src/services/rules/cli/file.ts'
 
 const READERS = {
   'a file of rules'(text: string) {

@@ -3,7 +3,7 @@
  * the connector types. The topic of publish N is `any/N/...`, so a test can tell where each one ended.
  */
 import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
-import type { QoS } from '../../../src/model/message.ts'
+import type { QoS } from '../../../src/domain/message.ts'
 import { rawConnect } from '../../support/raw-connect.ts'
 
 export interface AnyPublish {

@@ -6,7 +6,7 @@ import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, onTestFinished, test } from 'vitest'
 import { CONNECTOR_TYPES, kindOf } from '../../../src/connectors/kinds.ts'
-import { listConnectorTypes } from '../../../src/services/connectors/views.ts'
+import { listConnectorTypes } from '../../../src/features/connectors/views.ts'
 import { freePorts } from '../../support/free-ports.ts'
 import { repeatCommand } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
@@ -40,7 +40,7 @@ test('code outside the folder of a kind neither branches on the kind nor imports
   expect(found.sort()).toEqual([
     'connectors/manager/records.ts: mqtt/definition.ts',
     'connectors/queue/queues.ts: mqtt/resend-retained.ts',
-    'services/connectors/backup.ts: mqtt/client-id.ts',
+    'features/connectors/backup.ts: mqtt/client-id.ts',
   ])
 })
 

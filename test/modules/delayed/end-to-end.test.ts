@@ -9,7 +9,7 @@ import type { Result } from '../../../src/api-client/client.ts'
 import { type Broker, startBroker } from '../../../src/index.ts'
 import { until } from '../../support/wait.ts'
 import { runCli } from '../cli/run-cli.ts'
-import { bytesOf, HEADER, recordsOf } from '../services/backup/sample.ts'
+import { bytesOf, HEADER, recordsOf } from '../features/backup/sample.ts'
 
 type Page = Result<'GET /tenants/{tenant}/delayed'>
 

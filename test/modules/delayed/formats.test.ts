@@ -6,7 +6,7 @@ import {
 } from '../../../src/delayed/store/codec.ts'
 import type { DelayedQuery, DelayedQueryResult } from '../../../src/delayed/store/queries.ts'
 import * as schema from '../../../src/delayed/store/schema.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { type EachType, frozen, STRUCTURED } from '../../support/formats.ts'
 
 const tenant = 't' as TenantId

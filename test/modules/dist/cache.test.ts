@@ -4,8 +4,8 @@ import { MatchCache } from '../../../src/dist/match/cache.ts'
 import { CachedTopic } from '../../../src/dist/match/entry.ts'
 import { Interner, LevelBuffer } from '../../../src/dist/match/interner.ts'
 import { TopicTrie } from '../../../src/dist/match/topic-trie.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
-import { topicMatches } from '../../../src/model/topic.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
+import { topicMatches } from '../../../src/domain/topic.ts'
 import { filters, TENANTS, topics } from './model.ts'
 
 const TENANT = 't1' as TenantId

@@ -5,11 +5,11 @@ import type { Route } from '../../../src/dist/index.ts'
 import { decodeCommands, encodeCommands, type RouteCommand, routeCommand } from '../../../src/dist/store/codec.ts'
 import { type RouteQuery, routeCoprocessor } from '../../../src/dist/store/coprocessor.ts'
 import { readRoute, routeKey, routeValue, tenantEnd, tenantStart } from '../../../src/dist/store/schema.ts'
+import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
 import { compareBytes, keyAfter } from '../../../src/kv/engine/bytes.ts'
 import type { Bounds } from '../../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import type { Reader } from '../../../src/kv/range/coprocessor.ts'
-import type { InboxId, TenantId } from '../../../src/model/ids.ts'
 import { ModelDist, routes } from './model.ts'
 
 const TENANT = 't1' as TenantId

@@ -2,7 +2,7 @@ import type { Receiver, Route } from '../../../src/dist/contract.ts'
 import { decodeCommands, encodeCommands, type RouteCommand, routeCommand } from '../../../src/dist/store/codec.ts'
 import type { RouteOutcome, RouteQuery, RouteQueryResult } from '../../../src/dist/store/coprocessor.ts'
 import { readRoute, routeKey, routeValue } from '../../../src/dist/store/schema.ts'
-import type { InboxId, TenantId } from '../../../src/model/ids.ts'
+import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
 import { frozen, STRUCTURED } from '../../support/formats.ts'
 
 const toRoute = (receiver: Receiver): Route => ({ tenant: 't' as TenantId, filter: 'a/+', receiver, incarnation: 300 })

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { Scheduler } from '../../../src/base/scheduling/scheduler.ts'
 import { MatchBarrier } from '../../../src/dist/match-barrier.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import type { LeasedSpan } from '../../../src/kv/lease-driver/match-leases.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
 import { World } from '../../simulation/simulator/world.ts'
 
 const [A, M, Z] = ['a', 'm', 'z'] as TenantId[] as [TenantId, TenantId, TenantId]

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import type { GroupMember, Receiver, Route, RouteChange, TopicEntry } from '../../../src/dist/index.ts'
-import type { InboxId, TenantId } from '../../../src/model/ids.ts'
-import { topicMatches } from '../../../src/model/topic.ts'
+import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
+import { topicMatches } from '../../../src/domain/topic.ts'
 
 /** Returns a receiver's identity: two routes are the same if their filter and this name are equal. */
 export function receiverName(receiver: Receiver): string {

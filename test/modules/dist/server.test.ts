@@ -8,7 +8,7 @@ import {
   type TopicEntry,
 } from '../../../src/dist/index.ts'
 import { RouteWatches, WATCH_BYTES_MAX, WATCHES_MAX } from '../../../src/dist/route-watch.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { InProcessServices } from '../rpc/service-rig.ts'
 
 const tenant = 'acme' as TenantId

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../src/base/time/clock.ts'
 import { type GroupMember, type PickOptions, pickMember } from '../../../src/dist/index.ts'
-import type { InboxId } from '../../../src/model/ids.ts'
+import type { InboxId } from '../../../src/domain/ids.ts'
 
 const node = (name: string, count = 1): GroupMember => ({ kind: 'node', node: name, count })
 const inbox: GroupMember = { kind: 'inbox', inbox: 'i' as InboxId, incarnation: 1 }

@@ -4,8 +4,8 @@ import { seededRandom } from '../../../src/base/time/clock.ts'
 import type { Receiver } from '../../../src/dist/index.ts'
 import { Interner, LevelBuffer } from '../../../src/dist/match/interner.ts'
 import { RouteTrie } from '../../../src/dist/match/trie.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
-import { topicMatches } from '../../../src/model/topic.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
+import { topicMatches } from '../../../src/domain/topic.ts'
 import { filters, topics } from './model.ts'
 
 const TENANT = 't' as TenantId

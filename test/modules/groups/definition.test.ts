@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { loadConfig } from '../../../src/config/index.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { parseGroupDefinition } from '../../../src/groups/definition.ts'
 import { GROUP_KIND } from '../../../src/groups/records.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
 
 const INHERITED = {
   messagesMax: 7,

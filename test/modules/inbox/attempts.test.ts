@@ -1,5 +1,6 @@
 /** Attempts and dead letters in the coprocessor. */
 import { describe, expect, test } from 'vitest'
+import type { GroupSettings } from '../../../src/domain/group-settings.ts'
 import type { ExportPosition, ExportResult } from '../../../src/inbox/backup/store/types.ts'
 import type { DeadLettersCommand, MemberFailCommand } from '../../../src/inbox/dead-letters/store/types.ts'
 import { declareCommand, rootOf } from '../../../src/inbox/groups/declared-queues.ts'
@@ -11,7 +12,6 @@ import { readRecord } from '../../../src/inbox/store/records.ts'
 import { inboxEnd, transientConnection, transientMember } from '../../../src/inbox/store/schema.ts'
 import type { Command, InboxQueryResult } from '../../../src/inbox/store/tables.ts'
 import { dueCommands } from '../../../src/inbox/timers/store/timers.ts'
-import type { GroupSettings } from '../../../src/model/group-settings.ts'
 import { message, TENANT, text } from './harness.ts'
 import { Lone } from './lone.ts'
 

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
+import { NO_BYTES, NO_EXPIRY } from '../../../src/domain/message.ts'
 import { spaceBelowCeiling } from '../../../src/inbox/queue/store/ceiling.ts'
 import { newQueueState, type QueueState } from '../../../src/inbox/queue/store/queue-record.ts'
 import { spaceOf } from '../../../src/inbox/queue/store/refusal.ts'
 import type { InsertCommand } from '../../../src/inbox/queue/store/types.ts'
 import { decodeCommands, encodeCommands } from '../../../src/inbox/store/codec.ts'
-import { NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
 
 function queueOf(bytes: number, bytesMax: number, refuses: boolean): QueueState {
   const limits = { messagesMax: 1e9, bytesMax, dropNewest: refuses, queueQos0: false, ...(refuses && { refuses }) }

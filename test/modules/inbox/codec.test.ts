@@ -1,5 +1,6 @@
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
+import type { Message } from '../../../src/domain/message.ts'
 import { toRanges } from '../../../src/inbox/feed/core/trims.ts'
 import { decodeEntry, EntryCache, encodeEntry } from '../../../src/inbox/queue/store/queue-entry-codec.ts'
 import { decodeCommands, encodeCommands } from '../../../src/inbox/store/codec.ts'
@@ -14,7 +15,6 @@ import {
 } from '../../../src/inbox/store/schema.ts'
 import type { Command } from '../../../src/inbox/store/tables.ts'
 import { compareBytes } from '../../../src/kv/engine/bytes.ts'
-import type { Message } from '../../../src/model/message.ts'
 import { LIMITS, message } from './harness.ts'
 
 const text = fc.string({ unit: 'grapheme', maxLength: 20 })

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
+import type { InboxId } from '../../../src/domain/ids.ts'
 import { rendezvous } from '../../../src/inbox/groups/store/rendezvous.ts'
 import { groupInbox, inboxStart } from '../../../src/inbox/store/schema.ts'
 import { type Command, commandBytesOf, type Response } from '../../../src/inbox/store/tables.ts'
-import type { InboxId } from '../../../src/model/ids.ts'
 import { LIMITS, message, START_MS, TENANT, will } from './harness.ts'
 import { Lone } from './lone.ts'
 

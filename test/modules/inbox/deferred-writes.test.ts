@@ -1,7 +1,7 @@
 import { expect, test, vi } from 'vitest'
+import type { InboxId } from '../../../src/domain/ids.ts'
 import { type GroupKey, inboxStart } from '../../../src/inbox/index.ts'
 import { STORE_LIMITS } from '../../../src/kv/store/limits.ts'
-import type { InboxId } from '../../../src/model/ids.ts'
 import { verifyNode } from '../../../src/node/verify.ts'
 import { LIMITS, lastingEngine, TENANT, World, will } from './harness.ts'
 

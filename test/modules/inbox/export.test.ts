@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { InboxExporter } from '../../../src/inbox/backup/export.ts'
 import type { ExportKind } from '../../../src/inbox/backup/store/types.ts'
 import type { ExportedInbox, ExportPosition } from '../../../src/inbox/index.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
 import { LIMITS, message, TENANT, text, World, will } from './harness.ts'
 
 const OPTIONS = { qos: 2, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const

@@ -1,4 +1,5 @@
 import { describe, expect, test, vi } from 'vitest'
+import type { InboxId } from '../../../src/domain/ids.ts'
 import { type NodeCommand, readNodes } from '../../../src/inbox/fencing/store/fencing.ts'
 import { inboxCoprocessor } from '../../../src/inbox/store/coprocessor.ts'
 import type { Effect, NodeEffect } from '../../../src/inbox/store/effects.ts'
@@ -7,7 +8,6 @@ import type { Command, Response } from '../../../src/inbox/store/tables.ts'
 import type { Bounds, Write } from '../../../src/kv/engine/engine.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { BoundedReader, engineReader } from '../../../src/kv/range/boundary.ts'
-import type { InboxId } from '../../../src/model/ids.ts'
 import { LIMITS, START_MS, TENANT, text, will } from './harness.ts'
 
 const key = (name: string) => inboxStart(TENANT, name as InboxId)

@@ -1,5 +1,5 @@
+import type { Message, QoS } from '../../../src/domain/message.ts'
 import type { Attached, Feed, FeedEntry, GroupKey, InsertTarget, SessionHandle } from '../../../src/inbox/index.ts'
-import type { Message, QoS } from '../../../src/model/message.ts'
 import type { Fleet } from './fleet.ts'
 import { message, TENANT } from './harness.ts'
 

@@ -1,5 +1,6 @@
 import { silentLogger } from '../../../src/base/logging.ts'
 import { Scheduler } from '../../../src/base/scheduling/scheduler.ts'
+import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../../src/domain/message.ts'
 import type { OtherInboxes } from '../../../src/inbox/feed/local-feeds.ts'
 import type {
   Dedup,
@@ -13,7 +14,6 @@ import type {
 import type { InboxObserver } from '../../../src/inbox/observer.ts'
 import type { InboxRanges } from '../../../src/inbox/ranges.ts'
 import { createStoreClient, type InboxStoreClient } from '../../../src/inbox/store-client.ts'
-import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../../src/model/message.ts'
 import type { World } from '../../simulation/simulator/world.ts'
 import { ClusterOfOne } from '../../support/cluster-of-one.ts'
 import { readParts } from '../../support/scheduler.ts'

@@ -1,4 +1,7 @@
 import { expect, test } from 'vitest'
+import { connectorInbox, partitionOf } from '../../../src/domain/connector-inbox.ts'
+import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
+import type { Message } from '../../../src/domain/message.ts'
 import { decodeRestoreMark, encodeRestoreMark, type RestoreMark } from '../../../src/inbox/backup/store/restore-mark.ts'
 import { CONNECTOR_RECORD, type ConnectorRecord } from '../../../src/inbox/connectors/store/connector-record.ts'
 import type { FeedEntry, InboxHead } from '../../../src/inbox/contract.ts'
@@ -53,9 +56,6 @@ import {
 } from '../../../src/inbox/store/tables.ts'
 import { decodeHead, encodeHead } from '../../../src/inbox/timers/store/timer-head.ts'
 import { decodeWill, encodeWill, type StoredWill } from '../../../src/inbox/wills/store/will-record.ts'
-import { connectorInbox, partitionOf } from '../../../src/model/connector-inbox.ts'
-import type { InboxId, TenantId } from '../../../src/model/ids.ts'
-import type { Message } from '../../../src/model/message.ts'
 import { type EachType, type Format, frozen, onChannel, STRUCTURED } from '../../support/formats.ts'
 
 const MS = 1_700_000_000_000

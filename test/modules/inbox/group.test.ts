@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
+import type { QoS } from '../../../src/domain/message.ts'
 import { rendezvous } from '../../../src/inbox/groups/store/rendezvous.ts'
 import type { FeedOptions, GroupKey, InboxLimits, InsertTarget, SessionHandle } from '../../../src/inbox/index.ts'
-import type { QoS } from '../../../src/model/message.ts'
 import { type Client, LIMITS, message, TENANT, text, World } from './harness.ts'
 
 const GROUP: GroupKey = { tenant: TENANT, group: 'g', filter: 'a/#', ordered: false }

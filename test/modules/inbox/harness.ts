@@ -3,6 +3,8 @@ import { silentLogger } from '../../../src/base/logging.ts'
 import type { Clock } from '../../../src/base/time/clock.ts'
 import { seededRandom } from '../../../src/base/time/clock.ts'
 import { ALL_GATES } from '../../../src/cluster/feature-gates.ts'
+import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
+import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../../src/domain/message.ts'
 import type {
   Attached,
   AttachRequest,
@@ -31,8 +33,6 @@ import { KIND_INDEX, nameOf, startOf } from '../../../src/inbox/store/schema.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { Store } from '../../../src/kv/store/store.ts'
-import type { InboxId, TenantId } from '../../../src/model/ids.ts'
-import { type Message, NO_BYTES, NO_EXPIRY, type QoS } from '../../../src/model/message.ts'
 import type { Peers } from '../../../src/rpc/index.ts'
 import { ClusterOfOne, LEASE_PORTS } from '../../support/cluster-of-one.ts'
 import { readParts, realScheduler } from '../../support/scheduler.ts'

@@ -1,9 +1,9 @@
 import { afterEach, expect, test } from 'vitest'
 import { setCapacityShares } from '../../../src/base/collections/capacity.ts'
 import { AMPLE_PLAN, planMemory } from '../../../src/config/memory-plan.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import type { Insert } from '../../../src/inbox/contract.ts'
 import { Qos0Budget } from '../../../src/inbox/queue/qos0-budget.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
 import { message } from './harness.ts'
 
 const MIB = 1024 * 1024

@@ -1,5 +1,7 @@
 import { describe, expect, test, vi } from 'vitest'
 import type { MetricLabels } from '../../../src/base/metrics.ts'
+import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
+import type { QoS } from '../../../src/domain/message.ts'
 import { EndedSessionLog } from '../../../src/events/index.ts'
 import { KEPT_MAX } from '../../../src/inbox/backlog/backlog-index.ts'
 import { EndedGroups } from '../../../src/inbox/backlog/ended-groups.ts'
@@ -21,8 +23,6 @@ import { nameOf, pageBounds } from '../../../src/inbox/store/schema.ts'
 import type { Command } from '../../../src/inbox/store/tables.ts'
 import { BoundedReader, engineReader } from '../../../src/kv/range/boundary.ts'
 import { dryRun } from '../../../src/kv/range/reconcile.ts'
-import type { InboxId, TenantId } from '../../../src/model/ids.ts'
-import type { QoS } from '../../../src/model/message.ts'
 import { Client, code, LIMITS, lastingEngine, message, TENANT, World } from './harness.ts'
 
 type Queue = InboxKey & { incarnation: number }

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
+import type { InboxId } from '../../../src/domain/ids.ts'
 import type { InboxRanges, InsertResult } from '../../../src/inbox/index.ts'
 import { insertAll } from '../../../src/inbox/queue/insert.ts'
-import type { InboxId } from '../../../src/model/ids.ts'
 import { LIMITS, message, START_MS, TENANT, text, toTarget, World } from './harness.ts'
 
 describe('insert', () => {

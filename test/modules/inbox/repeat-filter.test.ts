@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
+import type { TenantId } from '../../../src/domain/ids.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/domain/message.ts'
+import { encodePresence, presenceTopic } from '../../../src/domain/presence.ts'
 import { CLEAN_SESSIONS, RepeatFilter } from '../../../src/inbox/repeat-filter.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
-import { encodePresence, presenceTopic } from '../../../src/model/presence.ts'
 
 const [ACME, OTHER] = ['acme', 'other'] as [TenantId, TenantId]
 const id = (number: number, floor = 0, publisher = 'p') => ({ publisher, number, floor })

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
+import type { InboxId } from '../../../src/domain/ids.ts'
 import type { GroupKey } from '../../../src/inbox/index.ts'
-import type { InboxId } from '../../../src/model/ids.ts'
 import { LIMITS, lastingEngine, TENANT, text, World, will } from './harness.ts'
 
 const GROUP: GroupKey = { tenant: TENANT, group: 'g', filter: 'a', ordered: false }

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
+import type { InboxId } from '../../../src/domain/ids.ts'
 import { InboxRestorer } from '../../../src/inbox/backup/restore.ts'
 import { encodeEntry, groupInbox, type RestoredEntry, type RestorePart } from '../../../src/inbox/index.ts'
-import type { InboxId } from '../../../src/model/ids.ts'
 import { LIMITS, message, START_MS, TENANT, World } from './harness.ts'
 
 const OPTIONS = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 } as const

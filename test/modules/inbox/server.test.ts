@@ -11,8 +11,8 @@ import {
   serveLegacyInbox,
 } from '../../../src/inbox/index.ts'
 import type { InboxServerParts, SubscriptionEditor } from '../../../src/inbox/server.ts'
+import { localAdminCluster } from '../features/clients/local-cluster.ts'
 import { InProcessServices } from '../rpc/service-rig.ts'
-import { localAdminCluster } from '../services/clients/local-cluster.ts'
 
 test.each([
   ['the Inbox service', true],

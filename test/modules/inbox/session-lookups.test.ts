@@ -1,8 +1,8 @@
 import { expect, test, vi } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
+import type { InboxId } from '../../../src/domain/ids.ts'
 import { HOLD_MS_MAX, LOOKUPS_MAX, SessionLookups } from '../../../src/inbox/sessions/session-lookups.ts'
 import { inboxStart } from '../../../src/inbox/store/schema.ts'
-import type { InboxId } from '../../../src/model/ids.ts'
 import { TENANT, World, will } from './harness.ts'
 
 const keyOf = (client: string) => inboxStart(TENANT, client as InboxId)

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
+import type { InboxId } from '../../../src/domain/ids.ts'
 import { type InboxPage, NO_CONNECTION } from '../../../src/inbox/index.ts'
-import type { InboxId } from '../../../src/model/ids.ts'
 import { code, LIMITS, TENANT, World, will } from './harness.ts'
 
 const OPTIONS = { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 7 } as const

@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { TenantInboxes } from '../../../src/inbox/tenants/tenant-inboxes.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
 import { TENANT, World, will } from './harness.ts'
 
 async function remove({ ranges, observer }: World, tenant: string): Promise<void> {

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
+import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
 import { InboxObserver } from '../../../src/inbox/observer.ts'
 import { inboxCoprocessor } from '../../../src/inbox/store/coprocessor.ts'
 import { inboxStart } from '../../../src/inbox/store/schema.ts'
@@ -9,7 +10,6 @@ import { emptyInboxUsage, InboxUsageTracker } from '../../../src/inbox/tenants/t
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { BoundedReader, engineReader } from '../../../src/kv/range/boundary.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
-import type { InboxId, TenantId } from '../../../src/model/ids.ts'
 import { LIMITS, START_MS, TENANT } from './harness.ts'
 
 test('only a few tenants are named, and the sum of the others is complete', () => {

@@ -1,5 +1,7 @@
 /** Expired entries, and the limits of offline sessions, in the store. */
 import { beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { connectorInbox } from '../../../src/domain/connector-inbox.ts'
+import { NO_LIMIT } from '../../../src/domain/queue-limits.ts'
 import { ExpiringQueues } from '../../../src/inbox/backlog/expiring-queues.ts'
 import { ExpirySweeper } from '../../../src/inbox/backlog/expiry-sweeper.ts'
 import type { InboxLimits, InsertResult, LimitsProvider, SessionHandle } from '../../../src/inbox/index.ts'
@@ -13,8 +15,6 @@ import {
 import { decodeCommands, encodeCommands } from '../../../src/inbox/store/codec.ts'
 import { SequenceTable } from '../../../src/inbox/store/sequence-table.ts'
 import type { Command } from '../../../src/inbox/store/tables.ts'
-import { connectorInbox } from '../../../src/model/connector-inbox.ts'
-import { NO_LIMIT } from '../../../src/model/queue-limits.ts'
 import { realScheduler } from '../../support/scheduler.ts'
 import { type Client, LIMITS, message, START_MS, TENANT, toTarget, World } from './harness.ts'
 

@@ -2,11 +2,11 @@
 import { expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { Clock } from '../../../src/base/time/clock.ts'
+import type { InboxId } from '../../../src/domain/ids.ts'
+import { QueueFull } from '../../../src/domain/refusals.ts'
 import type { WillPublisher } from '../../../src/inbox/index.ts'
 import { encodeWill } from '../../../src/inbox/wills/store/will-record.ts'
 import { WillOrder, type WillOrderParts } from '../../../src/inbox/wills/will-order.ts'
-import type { InboxId } from '../../../src/model/ids.ts'
-import { QueueFull } from '../../../src/model/refusals.ts'
 import { message, TENANT } from '../retain/harness.ts'
 
 const NO_QUORUM = new BrokerError('NO_QUORUM', 'no quorum')

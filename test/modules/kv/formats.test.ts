@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import type { NodeId } from '../../../src/domain/ids.ts'
 import type { CommandBatch } from '../../../src/kv/client/transport.ts'
 import { decodeFirstVoters, encodeFirstVoters, type FirstVoter } from '../../../src/kv/controller/key-space-record.ts'
 import { decodeSplits, encodeSplits } from '../../../src/kv/controller/split-points.ts'
@@ -47,7 +48,6 @@ import { decodeMarker, encodeMarker } from '../../../src/kv/snapshot/schema.ts'
 import * as raftSchema from '../../../src/kv/store/replica/raft-schema.ts'
 import type { Packet } from '../../../src/kv/store/transport/packet.ts'
 import { RESPONSE_CODEC } from '../../../src/kv/store/transport/response-codec.ts'
-import type { NodeId } from '../../../src/model/ids.ts'
 import { type EachType, type Format, frozen, onChannel, STRUCTURED } from '../../support/formats.ts'
 import { bytes, LIMITS } from './snapshot/fixture.ts'
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Message } from '../../../src/model/message.ts'
+import type { Message } from '../../../src/domain/message.ts'
 import { hashClaim, Rendezvous } from '../../../src/mqtt/client-registry/hash.ts'
 import { type ClientMessage, decodeMessages, encodeMessages } from '../../../src/mqtt/client-registry/message.ts'
 import { BatchReader, readTopicBlock } from '../../../src/mqtt/forward/batch-reader.ts'

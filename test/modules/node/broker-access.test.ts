@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import { HybridClock } from '../../../src/base/time/hlc.ts'
-import { NO_BYTES } from '../../../src/model/message.ts'
+import { NO_BYTES } from '../../../src/domain/message.ts'
 import type { MqttParts } from '../../../src/mqtt/index.ts'
 import { brokerAccess } from '../../../src/node/broker-access.ts'
 import { ManualClock, tenant } from '../plugin/helpers.ts'

@@ -4,10 +4,10 @@ import { join } from 'node:path'
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Config } from '../../../src/config/index.ts'
+import type { NodeId } from '../../../src/domain/ids.ts'
 import { LmdbEngine } from '../../../src/kv/engine/lmdb/engine.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { RocksEngine } from '../../../src/kv/engine/rocksdb/engine.ts'
-import type { NodeId } from '../../../src/model/ids.ts'
 import { openEngine, storePath } from '../../../src/node/engine.ts'
 
 afterEach(() => vi.unstubAllGlobals())

@@ -1,5 +1,7 @@
 import { expect, test } from 'vitest'
 import { FIRST_USER_MARKER } from '../../../src/auth/builtin/first-user.ts'
+import { connectorInbox } from '../../../src/domain/connector-inbox.ts'
+import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
 import { inboxStart } from '../../../src/inbox/index.ts'
 import {
   groupInbox,
@@ -14,8 +16,6 @@ import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { engineReader } from '../../../src/kv/range/boundary.ts'
 import { applyRecordCommand } from '../../../src/kv/records/apply.ts'
 import type { RecordKey, RecordTable } from '../../../src/kv/records/index.ts'
-import { connectorInbox } from '../../../src/model/connector-inbox.ts'
-import type { InboxId, TenantId } from '../../../src/model/ids.ts'
 import { hasStoredData } from '../../../src/node/has-data.ts'
 import { headKey, SEGMENT_PART, segmentPartKey } from '../../../src/stream/store/schema.ts'
 

@@ -4,8 +4,8 @@ import { identityOf, metadataOf, rpcAddressOf } from '../../../src/cluster/membe
 import { metadataBytes } from '../../../src/cluster/underlay/core/index.ts'
 import type { Address, MemberRecord } from '../../../src/cluster/underlay/index.ts'
 import { METADATA_BYTES_MAX } from '../../../src/cluster/underlay/index.ts'
-import type { NodeId } from '../../../src/model/ids.ts'
-import { formatMembers } from '../../../src/services/cluster/cli/members.ts'
+import type { NodeId } from '../../../src/domain/ids.ts'
+import { formatMembers } from '../../../src/features/cluster/cli/members.ts'
 
 const NOW = Date.parse('2026-01-02T03:04:05Z')
 

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
 import type { RouteChange } from '../../../src/dist/index.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import type { EventBus } from '../../../src/events/index.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
 import { routeEventReporter } from '../../../src/node/route-events.ts'
 
 test('a failed route removal is reported, except during shutdown', () => {

@@ -5,7 +5,7 @@ import { onTestFinished } from 'vitest'
 import type { Logger } from '../../../src/base/logging.ts'
 import type { MetricSink, MetricSource } from '../../../src/base/metrics.ts'
 import type { Clock } from '../../../src/base/time/clock.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import type { AuthRequest } from '../../../src/plugin/index.ts'
 
 export const tenant = (name: string): TenantId => name as TenantId

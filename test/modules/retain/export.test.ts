@@ -1,6 +1,6 @@
 import * as fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { RetainExporter } from '../../../src/retain/export.ts'
 import { topicKey } from '../../../src/retain/store/schema.ts'
 import { LocalRanges, message, NO_LIMITS } from './harness.ts'

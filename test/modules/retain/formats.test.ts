@@ -1,5 +1,5 @@
-import type { TenantId } from '../../../src/model/ids.ts'
-import type { Message } from '../../../src/model/message.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
+import type { Message } from '../../../src/domain/message.ts'
 import {
   decodeCommands,
   encodeCommands,

@@ -1,10 +1,10 @@
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { systemClock } from '../../../src/base/time/clock.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
+import { type Message, NO_EXPIRY } from '../../../src/domain/message.ts'
+import { topicMatches } from '../../../src/domain/topic.ts'
 import { compareBytes } from '../../../src/kv/engine/bytes.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
-import { type Message, NO_EXPIRY } from '../../../src/model/message.ts'
-import { topicMatches } from '../../../src/model/topic.ts'
 import { RetainObserver } from '../../../src/retain/observer.ts'
 import {
   afterUsageIndex,

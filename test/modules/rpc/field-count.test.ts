@@ -1,11 +1,11 @@
 /** Each list ends with a malformed field, which would be reported instead of the limit if the list were decoded. */
 import { expect, test } from 'vitest'
 import { protobuf } from '../../../src/base/io/libraries.ts'
+import { decodeRecords } from '../../../src/features/backup/format/index.ts'
 import { MQTT_PROTO } from '../../../src/rpc/generated/mqtt.ts'
 import { codecOf } from '../../../src/rpc/grpc/message-codec.ts'
 import type { Method } from '../../../src/rpc/services/method.ts'
-import { decodeRecords } from '../../../src/services/backup/format/index.ts'
-import { FORMAT } from '../services/backup/sample.ts'
+import { FORMAT } from '../features/backup/sample.ts'
 
 function field(number: number, bytes: Uint8Array = Buffer.alloc(0)): Buffer {
   const writer = protobuf().Writer.create()

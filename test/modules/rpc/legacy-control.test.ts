@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
-import type { NodeId } from '../../../src/model/ids.ts'
+import type { NodeId } from '../../../src/domain/ids.ts'
 import type { IncomingCall, Peers, RequestHandler, ResponseCallback } from '../../../src/rpc/index.ts'
 import { LegacyControl } from '../../../src/rpc/legacy-control.ts'
 

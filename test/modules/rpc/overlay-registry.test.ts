@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { Agent, AgentMember, Overlay } from '../../../src/cluster/overlay/index.ts'
 import type { MemberRecord, Metadata, UnderlayNotice, UnderlayPort } from '../../../src/cluster/underlay/index.ts'
-import type { NodeId } from '../../../src/model/ids.ts'
+import type { NodeId } from '../../../src/domain/ids.ts'
 import type { ServiceInstance } from '../../../src/rpc/index.ts'
 import { OverlayRegistry } from '../../../src/rpc/registry/overlay-registry.ts'
 

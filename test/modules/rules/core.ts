@@ -1,5 +1,5 @@
 import { asCivil } from '../../../src/base/time/civil-time.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/domain/message.ts'
 import { compileRules, parseRules } from '../../../src/rules/compile.ts'
 import type { RuleContext, RuleHost, RuleSet } from '../../../src/rules/contract.ts'
 

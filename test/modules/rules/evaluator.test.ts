@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest'
-import type { Message } from '../../../src/model/message.ts'
+import type { Message } from '../../../src/domain/message.ts'
 import { decodeForwarded, encodeForwarded } from '../../../src/mqtt/codec/index.ts'
 import { compileRules, parseRules } from '../../../src/rules/compile.ts'
 import { RULE_LIMITS, type RuleResult } from '../../../src/rules/contract.ts'

@@ -1,6 +1,6 @@
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { describeEffect } from '../../../src/model/rule-effects.ts'
+import { describeEffect } from '../../../src/domain/rule-effects.ts'
 import { CONTEXT, EXAMPLE, messageOf, rulesOf } from './core.ts'
 
 function forecastOf(topic: string, ...rules: object[]): string[] {

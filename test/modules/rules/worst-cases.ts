@@ -1,5 +1,5 @@
 /** The most expensive rules and messages that are known, one for each kind of work. Each repeats its step until the budget ends. */
-import type { Message } from '../../../src/model/message.ts'
+import type { Message } from '../../../src/domain/message.ts'
 import { encodeForwarded } from '../../../src/mqtt/codec/index.ts'
 import { RULE_LIMITS } from '../../../src/rules/contract.ts'
 import { messageOf } from './core.ts'

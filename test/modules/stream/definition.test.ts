@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { NodeId, TenantId } from '../../../src/model/ids.ts'
+import type { NodeId, TenantId } from '../../../src/domain/ids.ts'
 import { redefined } from '../../../src/stream/catalog/changes.ts'
 import type { CatalogRecord } from '../../../src/stream/catalog/records.ts'
 import { checkedStreamDefinition, parseStreamDefinition } from '../../../src/stream/definition.ts'

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
 import { SortedMap } from '../../../src/base/collections/sorted-map.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { DropCounters } from '../../../src/events/drop-counters.ts'
+import { mergeHistories } from '../../../src/features/overview/history.ts'
 import { emptyInboxUsage } from '../../../src/inbox/tenants/tenant-usage.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
 import { TenantTraffic } from '../../../src/mqtt/index.ts'
-import { mergeHistories } from '../../../src/services/overview/history.ts'
 import { HISTORY_TENANTS_MAX, History, SLOT_MS, SLOTS_KEPT } from '../../../src/telemetry/history.ts'
 import { UsageView } from '../../../src/tenant/usage/usage-view.ts'
 

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'vitest'
 import { LIMIT_OPTIONS } from '../../../src/config/schema-limits.ts'
-import { NO_LIMIT } from '../../../src/model/queue-limits.ts'
+import { NO_LIMIT } from '../../../src/domain/queue-limits.ts'
 import { memoryQueueBytesOf } from '../../../src/mqtt/outbound/memory-queue.ts'
 import { CLIENT_ID_BYTES_MAX } from '../../../src/mqtt/session/negotiate.ts'
 import { queueLimitsOf } from '../../../src/mqtt/subscriptions/session-routes.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { type ConfiguredSettings, defaultSettings, gateOfSetting, SettingsSource } from '../../../src/tenant/index.ts'
 import { parseUserLimits, withUserLimits } from '../../../src/tenant/user-limits.ts'
 

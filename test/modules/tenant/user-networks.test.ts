@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
 import { parseUsersFile } from '../../../src/auth/users-file.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
+import { RoleAdmin } from '../../../src/features/users/role-admin.ts'
+import { UserAdmin } from '../../../src/features/users/user-admin.ts'
+import { hasNetworks, type LimitsGate } from '../../../src/features/users/user-input.ts'
 import type { RecordStore } from '../../../src/kv/client/record-store.ts'
-import { RoleAdmin } from '../../../src/services/users/role-admin.ts'
-import { UserAdmin } from '../../../src/services/users/user-admin.ts'
-import { hasNetworks, type LimitsGate } from '../../../src/services/users/user-input.ts'
 import { isInNetworks, parseNetworks } from '../../../src/tenant/user-networks.ts'
 
 const parse = (raw: unknown) => parseNetworks(raw, (problem) => new Error(problem))

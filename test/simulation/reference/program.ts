@@ -1,5 +1,5 @@
 /** Programs, and their text form. README.md describes both. */
-import { THRESHOLD_DEFAULTS } from '../../../src/model/thresholds.ts'
+import { THRESHOLD_DEFAULTS } from '../../../src/domain/thresholds.ts'
 import type { QoS, Settings } from './model/session.ts'
 import type { Shape } from './targets/target.ts'
 

@@ -1,5 +1,5 @@
 /** Runs the programs of many seeds, collects the differences by kind, and shrinks them. */
-import { THRESHOLD_DEFAULTS, type ThresholdName } from '../../../src/model/thresholds.ts'
+import { THRESHOLD_DEFAULTS, type ThresholdName } from '../../../src/domain/thresholds.ts'
 import { drawProgram, drawShape } from './generate.ts'
 import type { Difference, History } from './model/history.ts'
 import type { Case, Program } from './program.ts'

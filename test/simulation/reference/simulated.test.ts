@@ -1,6 +1,6 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
-import { THRESHOLD_DEFAULTS } from '../../../src/model/thresholds.ts'
+import { THRESHOLD_DEFAULTS } from '../../../src/domain/thresholds.ts'
 import { Receipts } from '../../../src/mqtt/forward/receipts.ts'
 import { CleanBroadcasts } from '../../../src/mqtt/routing/broadcast/clean-broadcasts.ts'
 import { onCommand } from '../world/bugs.ts'

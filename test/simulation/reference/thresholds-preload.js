@@ -20,7 +20,7 @@ if (release !== undefined) {
   sizes.slice = values.broadcastSlice ?? sizes.slice
 }
 
-// `src/model/thresholds.ts` calls this hook when it is loaded.
+// `src/domain/thresholds.ts` calls this hook when it is loaded.
 globalThis[Symbol.for('flockmq.thresholds')] = (table) => {
   Object.assign(table.values, values)
   // A process id is not unique: threads share it, and a restarted node may reuse it.

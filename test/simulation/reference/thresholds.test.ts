@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { build } from 'rolldown'
 import { expect, onTestFinished, test } from 'vitest'
+import { BROADCAST_SIZES, currentBroadcastSizes } from '../../../src/domain/broadcast.ts'
+import { THRESHOLD_DEFAULTS, type ThresholdName, thresholds } from '../../../src/domain/thresholds.ts'
 import { FIRST_LIMIT } from '../../../src/inbox/feed/core/client-window.ts'
 import { STORAGE_WINDOW_MAX } from '../../../src/inbox/feed/core/storage-window.ts'
-import { BROADCAST_SIZES, currentBroadcastSizes } from '../../../src/model/broadcast.ts'
-import { THRESHOLD_DEFAULTS, type ThresholdName, thresholds } from '../../../src/model/thresholds.ts'
 import { LiveTopics } from '../../../src/mqtt/outbound/live-topics.ts'
 import { HOLD_MS_MAX } from '../../../src/mqtt/outbound/send-order.ts'
 import { TOPIC_BYTES_MAX } from '../../../src/mqtt/routing/lookup/topic-cache.ts'
@@ -78,7 +78,7 @@ test('an unknown name is refused', () => {
 test('other processes get the values, and their counters are summed', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'flockmq-thresholds-'))
   onTestFinished(() => rmSync(directory, { recursive: true }))
-  await build({ input: 'src/model/thresholds.ts', output: { file: join(directory, 'table.mjs') } })
+  await build({ input: 'src/domain/thresholds.ts', output: { file: join(directory, 'table.mjs') } })
   const program = "import('./table.mjs').then(({ exceeds }) => exceeds('heldBytesMax', 65))"
   for (const heldBytesMax of [64, 64, 700]) {
     const env = { ...process.env, ...thresholdEnvironment({ heldBytesMax }, directory) }

@@ -2,7 +2,7 @@
 
 import { mkdirSync, readdirSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { THRESHOLD_DEFAULTS, THRESHOLD_TABLE, type ThresholdName } from '../../../src/model/thresholds.ts'
+import { THRESHOLD_DEFAULTS, THRESHOLD_TABLE, type ThresholdName } from '../../../src/domain/thresholds.ts'
 import { MISSED_UNREAD } from './model/missing.ts'
 import { PASSES_UNREAD } from './model/order.ts'
 

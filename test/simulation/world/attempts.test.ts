@@ -1,8 +1,8 @@
 /** Attempts, acknowledgement timeouts and dead letters of a declared group, on a simulated cluster. */
 import { describe, expect, test } from 'vitest'
-import type { GroupSettings } from '../../../src/model/group-settings.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
-import { DeadLetterAdmin, groupSource } from '../../../src/services/dead-letters/admin.ts'
+import type { GroupSettings } from '../../../src/domain/group-settings.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
+import { DeadLetterAdmin, groupSource } from '../../../src/features/dead-letters/admin.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import { seeds } from '../simulator/seeds.ts'
 import { ConsumerTrial, type Habits, type TrialConsumer } from './consumer-trial.ts'

@@ -1,7 +1,7 @@
 /** The queue that an undeclared ordered group gets for its clean members. */
 import { expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { ConsumerTrial, type Habits, TrialConsumer } from './consumer-trial.ts'
 import { checkDisk } from './disks.ts'
 import { TENANT } from './scripted-client.ts'

@@ -1,5 +1,5 @@
 /** Scripted consumers and publishers on a simulated cluster whose nodes are a given distance apart. */
-import type { InboxId, TenantId } from '../../../src/model/ids.ts'
+import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
 import { describeDisorder, findDisorder } from '../../faults/chaos/consumers/order.ts'
 import { type Attempt, Worker, type WorkHabits } from '../../faults/chaos/consumers/worker.ts'

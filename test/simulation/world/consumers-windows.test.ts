@@ -1,6 +1,6 @@
 /** A stated window is used as it is, and an estimated one follows its consumer without taking a group's backlog. */
 import { describe, expect, test } from 'vitest'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import { ConsumerTrial, type Habits } from './consumer-trial.ts'

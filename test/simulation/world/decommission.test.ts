@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { Decommissioner } from '../../../src/services/ranges/decommission.ts'
+import type { Decommissioner } from '../../../src/features/ranges/decommission.ts'
 import type { Machine } from './node.ts'
 import { FIVE_META_VOTERS, settledCluster, votersFor } from './settled-cluster.ts'
 import { led, until, votersOf } from './spread-cluster.ts'

@@ -1,4 +1,4 @@
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { checkDisk } from './disks.ts'
 import { Faults } from './faults.ts'
 import { Violation } from './history.ts'

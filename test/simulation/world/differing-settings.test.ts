@@ -2,7 +2,7 @@
 
 import { expect, test } from 'vitest'
 import { ALL_GATES } from '../../../src/cluster/feature-gates.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION } from './scripted-client.ts'
 import { settle, settledCluster, votersFor } from './settled-cluster.ts'

@@ -1,5 +1,5 @@
-import type { TenantId } from '../../../src/model/ids.ts'
-import { groupSource } from '../../../src/services/dead-letters/admin.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
+import { groupSource } from '../../../src/features/dead-letters/admin.ts'
 import { isStored, type QueuePlan } from '../../faults/chaos/consumers/plan.ts'
 import { ConsumerWorkload, filterOf, TENANT as TENANT_NAME } from '../../faults/chaos/consumers/workload.ts'
 import { idOf } from '../../faults/durability/peer.ts'

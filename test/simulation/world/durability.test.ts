@@ -1,5 +1,5 @@
 import { beforeAll, expect, test } from 'vitest'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { encodePacket, type Packet } from '../../../src/mqtt/codec/index.ts'
 import { connectOf, subscriptionOf } from '../../modules/mqtt/session/values.ts'
 import type { Machine } from './node.ts'

@@ -1,7 +1,7 @@
 /** Backpressure by the policy `refuse`, and the limits of offline sessions, on three simulated nodes. */
 import type { IConnectPacket } from 'mqtt-packet'
 import { beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest'
-import type { InboxId, TenantId } from '../../../src/model/ids.ts'
+import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import { connected, PERSISTENT_SESSION, type ScriptedClient } from './scripted-client.ts'

@@ -1,8 +1,8 @@
 /** A group's message that exceeds the Maximum Packet Size of some members, on three simulated nodes. */
 import type { QoS } from 'mqtt-packet'
 import { beforeAll, describe, expect, test } from 'vitest'
-import type { TenantId } from '../../../src/model/ids.ts'
-import { DeadLetterAdmin, groupSource } from '../../../src/services/dead-letters/admin.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
+import { DeadLetterAdmin, groupSource } from '../../../src/features/dead-letters/admin.ts'
 import { ConsumerTrial } from './consumer-trial.ts'
 import { connected, type ScriptedClient, TENANT } from './scripted-client.ts'
 

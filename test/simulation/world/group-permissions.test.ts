@@ -1,9 +1,9 @@
 /** A declared group whose members may read only some of its jobs, on three simulated nodes. */
 
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { groupInbox } from '../../../src/inbox/index.ts'
 import { CatalogCopy } from '../../../src/kv/catalog/copy.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
 import { checkDisk } from './disks.ts'
 import { connected, type ScriptedClient, TENANT } from './scripted-client.ts'
 import { settle } from './settled-cluster.ts'

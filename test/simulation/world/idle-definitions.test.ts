@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { CatalogCopy } from '../../../src/kv/catalog/copy.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
 import { BrokerWorld } from './world.ts'
 
 const TENANTS = 40

@@ -5,7 +5,7 @@
  */
 
 import { describe, expect, test } from 'vitest'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { encodePacket, PACKET, type Packet } from '../../../src/mqtt/codec/index.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
 import { connectOf, subscriptionOf } from '../../modules/mqtt/session/values.ts'

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
+import { SettingsAdmin } from '../../../src/features/tenant/settings-admin.ts'
 import { MetaSettings } from '../../../src/kv/controller/meta-settings.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
 import { REASON } from '../../../src/mqtt/codec/index.ts'
-import { SettingsAdmin } from '../../../src/services/tenants/settings-admin.ts'
 import { connected, ScriptedClient, TENANT } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { encodeRole, encodeUser } from '../../../src/auth/builtin/records.ts'
 import { hashPasswordForMosquitto } from '../../../src/auth/password.ts'
-import { clusterTolerance } from '../../../src/services/overview/placement.ts'
+import { clusterTolerance } from '../../../src/features/overview/placement.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import { ALLOW_ALL } from '../../support/roles.ts'
 import { moveVoter } from './move-voter.ts'

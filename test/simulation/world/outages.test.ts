@@ -1,9 +1,9 @@
 /** A declared group whose workers cannot finish any job for a while, as when their database is down. */
 import { describe, expect, test } from 'vitest'
+import type { GroupSettings } from '../../../src/domain/group-settings.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
+import { DeadLetterAdmin, groupSource } from '../../../src/features/dead-letters/admin.ts'
 import { groupInbox } from '../../../src/inbox/index.ts'
-import type { GroupSettings } from '../../../src/model/group-settings.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
-import { DeadLetterAdmin, groupSource } from '../../../src/services/dead-letters/admin.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import { ConsumerTrial, type Habits, TrialConsumer } from './consumer-trial.ts'
 import { checkDisk } from './disks.ts'

@@ -1,11 +1,11 @@
 /** A group whose queue is divided into partitions, on four simulated nodes. */
 import type { IConnectPacket, IPublishPacket } from 'mqtt-packet'
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { MemberFeeds } from '../../../src/inbox/feed/member-feeds.ts'
 import { type ExportPosition, encodeEntry, type RestoredEntry } from '../../../src/inbox/index.ts'
 import { PartitionRouter } from '../../../src/inbox/partitions/router.ts'
 import { parseStart } from '../../../src/inbox/store/schema.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
 import { seeds } from '../simulator/seeds.ts'
 import { fixedScenario } from './consumer-scenario.ts'

@@ -1,4 +1,4 @@
-import { decodePresence, type PresenceState } from '../../../src/model/presence.ts'
+import { decodePresence, type PresenceState } from '../../../src/domain/presence.ts'
 import type { Faults } from './faults.ts'
 import { Violation } from './history.ts'
 import { oneOf } from './plan.ts'

@@ -1,10 +1,10 @@
 /** A publish that a storage quota refuses reaches no subscriber. Each test has its own tenant on one simulated cluster. */
 
 import { beforeAll, describe, expect, test, vi } from 'vitest'
-import type { TenantId } from '../../../src/model/ids.ts'
-import { NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
+import { NO_BYTES, NO_EXPIRY } from '../../../src/domain/message.ts'
+import { deadLetterKey } from '../../../src/features/delayed/dead-letters.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
-import { deadLetterKey } from '../../../src/services/delayed/dead-letters.ts'
 import { parseStreamDefinition } from '../../../src/stream/definition.ts'
 import { CLOSED, connected, PERSISTENT_SESSION } from './scripted-client.ts'
 import { settledCluster } from './settled-cluster.ts'

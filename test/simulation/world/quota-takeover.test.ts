@@ -2,7 +2,7 @@
 
 import { beforeAll, describe, expect, test } from 'vitest'
 import { ALL_PERMISSIONS } from '../../../src/auth/none.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import type { AuthPlugin, Identity, TenantSettings } from '../../../src/plugin/index.ts'
 import { PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { settle } from './settled-cluster.ts'

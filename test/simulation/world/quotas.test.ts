@@ -1,14 +1,14 @@
 /** Quotas and limits on a simulated cluster, for every origin of a message. Each test has its own tenant. */
 
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import type { TenantId } from '../../../src/domain/ids.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/domain/message.ts'
+import { ApiPublisher } from '../../../src/features/messages/publisher.ts'
 import { FIRING_MS } from '../../../src/inbox/wills/store/will.ts'
 import { WILLS_IN_FLIGHT_MAX } from '../../../src/inbox/wills/timer-pacing.ts'
 import { MetaState } from '../../../src/kv/meta/state.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
 import { fromMessageJson } from '../../../src/mqtt/message-json.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
-import { ApiPublisher } from '../../../src/services/messages/publisher.ts'
 import { parseStreamDefinition, STREAMS_PER_TENANT_MAX } from '../../../src/stream/definition.ts'
 import { connected, PERSISTENT_SESSION } from './scripted-client.ts'
 import { settledCluster } from './settled-cluster.ts'

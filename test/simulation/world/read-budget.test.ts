@@ -1,7 +1,7 @@
 /** Queues and streams share a node's read budget, and stalled consumers of one kind leave the other its read-ahead. */
 import { expect, test, vi } from 'vitest'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { ReadBudget } from '../../../src/kv/flow/read-budget.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
 import { ConsumerTrial } from './consumer-trial.ts'
 import { TENANT } from './scripted-client.ts'
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { NodeId } from '../../../src/model/ids.ts'
+import type { NodeId } from '../../../src/domain/ids.ts'
 import type { Machine } from './node.ts'
 import { settle } from './settled-cluster.ts'
 import { led, until, votersOf } from './spread-cluster.ts'

@@ -1,6 +1,6 @@
 /** A fleet replies to one command at the same time, and a back end gets the replies as fast as the broker accepts them. */
 import { expect, test } from 'vitest'
-import type { InboxId, TenantId } from '../../../src/model/ids.ts'
+import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import { slowedBy } from './budget.ts'

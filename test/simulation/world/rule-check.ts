@@ -1,4 +1,4 @@
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/domain/message.ts'
 import { expectedOf } from '../../faults/chaos/rules/model.ts'
 import { type Call, RuleWorkload } from '../../faults/chaos/rules/workload.ts'
 import { TENANT } from '../../faults/chaos/streams/workload.ts'

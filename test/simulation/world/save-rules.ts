@@ -1,8 +1,8 @@
+import type { TenantId } from '../../../src/domain/ids.ts'
+import { writeList } from '../../../src/features/rules/lists.ts'
+import { keyOf, listOf, RULES_SECTION } from '../../../src/features/rules/records.ts'
 import { MetaSettings } from '../../../src/kv/controller/meta-settings.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
 import { parseRules } from '../../../src/rules/compile.ts'
-import { writeList } from '../../../src/services/rules/lists.ts'
-import { keyOf, listOf, RULES_SECTION } from '../../../src/services/rules/records.ts'
 import type { BrokerWorld } from './world.ts'
 
 /** Stores the rules as the API does, and waits until every node has them. */

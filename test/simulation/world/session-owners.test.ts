@@ -3,7 +3,7 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { NoAuth } from '../../../src/auth/none.ts'
 import { ALL_GATES, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
 import { STORING_MS } from './setup.ts'
@@ -12,7 +12,7 @@ import { BrokerWorld } from './world.ts'
 async function started(release: Parameters<typeof gatesOfRelease>[0], nodes: number): Promise<BrokerWorld> {
   // The released versions record nothing about the gate.
   const record = vi
-    .spyOn(await import('../../../src/services/tenants/prefix-gates.ts'), 'recordChecks')
+    .spyOn(await import('../../../src/features/tenant/prefix-gates.ts'), 'recordChecks')
     .mockResolvedValue()
   onTestFinished(() => record.mockRestore())
   const it = new BrokerWorld({ seed: 1, nodes, gates: gatesOfRelease(release) })

@@ -2,7 +2,7 @@
 
 import { expect, test } from 'vitest'
 import { ALL_PERMISSIONS } from '../../../src/auth/none.ts'
-import { ConnectionLogin, type LoginServices } from '../../../src/mqtt/http/login.ts'
+import { ConnectionLogin, type LoginDependencies } from '../../../src/mqtt/http/login.ts'
 import type { RequestRefused } from '../../../src/mqtt/http/responses.ts'
 import type { ConnectionInfo } from '../../../src/mqtt/listener/index.ts'
 import type { AuthPlugin, Identity } from '../../../src/plugin/index.ts'
@@ -50,7 +50,7 @@ async function cluster() {
       exclusions: { check: none, barred: none, admit: none, loading: none },
       checkAdmission: none,
       clientEvents: { refused: none },
-    } as unknown as LoginServices
+    } as unknown as LoginDependencies
     const socket = { listener: 'http', remoteAddress: '127.0.0.1', certificate: null, certificateTenant: null }
     return new ConnectionLogin(services, null)
       .authenticate(socket as ConnectionInfo, { username: user, password: Buffer.from('pw') }, clientId)

@@ -1,7 +1,7 @@
 /** A slow node costs no more than a dead one. All times are simulated. */
 import { expect, test } from 'vitest'
-import { DEFAULT_TENANT } from '../../../src/model/ids.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/model/message.ts'
+import { DEFAULT_TENANT } from '../../../src/domain/ids.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/domain/message.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import { slowedBy } from './budget.ts'
 import type { Machine } from './node.ts'

@@ -4,9 +4,9 @@
  */
 
 import { afterEach, beforeAll, expect, test } from 'vitest'
-import { connectorInbox } from '../../../src/model/connector-inbox.ts'
-import { deadLetterInbox } from '../../../src/model/dead-letter-inbox.ts'
-import type { InboxId, TenantId } from '../../../src/model/ids.ts'
+import { connectorInbox } from '../../../src/domain/connector-inbox.ts'
+import { deadLetterInbox } from '../../../src/domain/dead-letter-inbox.ts'
+import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
 import { parseStreamDefinition } from '../../../src/stream/definition.ts'
 import { saveRules } from './save-rules.ts'
 import { connected, PERSISTENT_SESSION, type ScriptedClient } from './scripted-client.ts'

@@ -1,6 +1,6 @@
 /** The order of an edge node's messages across topics, and its certificates while nodes fail. */
 import { expect, test } from 'vitest'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, type ScriptedClient, TENANT } from './scripted-client.ts'

@@ -1,6 +1,6 @@
 import { NodeNames } from '../../../src/cluster/node-names.ts'
+import { BalancerAdmin } from '../../../src/features/ranges/balancer-admin.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
-import { BalancerAdmin } from '../../../src/services/ranges/balancer-admin.ts'
 import type { Machine, Node } from './node.ts'
 import { TENANT } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'

@@ -2,8 +2,8 @@
 
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { ALL_GATES } from '../../../src/cluster/feature-gates.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { RAISED_META_LIMITS } from '../../../src/kv/meta/limits.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
 import { storedValues } from '../../../src/node/settings/in-force.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import type { Machine } from './node.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { Scheduler } from '../../../src/base/scheduling/scheduler.ts'
-import { FieldQueries } from '../../../src/services/streams/field-queries.ts'
+import { FieldQueries } from '../../../src/features/stream/field-queries.ts'
 import { messageOf, STREAM } from '../../modules/stream/store/harness.ts'
 import { settledCluster } from './settled-cluster.ts'
 

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { checkDisk } from './disks.ts'
 import { connected, PERSISTENT_SESSION, TENANT } from './scripted-client.ts'
 import { settledCluster } from './settled-cluster.ts'

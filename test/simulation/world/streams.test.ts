@@ -1,5 +1,5 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { Outbound } from '../../../src/mqtt/session/outbound.ts'
 import { PositionWriter } from '../../../src/mqtt/subscriptions/stream-positions.ts'
 import { Reader } from '../../../src/stream/read/reader.ts'

@@ -1,7 +1,7 @@
 /** The work that a clean session's subscriptions cost a cluster, and the guarantee that deferring their writes must keep. */
 import { beforeAll, describe, expect, test } from 'vitest'
-import type { TenantId } from '../../../src/model/ids.ts'
-import { THRESHOLD_DEFAULTS } from '../../../src/model/thresholds.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
+import { THRESHOLD_DEFAULTS } from '../../../src/domain/thresholds.ts'
 import { slowedBy } from './budget.ts'
 import type { Machine } from './node.ts'
 import { ScaleCounts } from './scale-counts.ts'

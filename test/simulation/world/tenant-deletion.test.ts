@@ -1,9 +1,9 @@
 /** Deletes a tenant while a node that has its clients is cut off. */
 
 import { expect, test } from 'vitest'
+import type { TenantId } from '../../../src/domain/ids.ts'
+import { NODE_SERVICE } from '../../../src/features/cluster/node-service/service.ts'
 import { DELETIONS_SECTION, NOTICES_SECTION } from '../../../src/kv/meta/tenant-deletions.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
-import { NODE_SERVICE } from '../../../src/services/cluster/node-service/service.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, type ScriptedClient } from './scripted-client.ts'

@@ -1,11 +1,11 @@
 /** The key spaces' part of deleting a tenant. */
 import { expect, test } from 'vitest'
+import type { TenantId } from '../../../src/domain/ids.ts'
+import type { FeatureContext, FeatureDescriptor } from '../../../src/features/descriptor.ts'
+import { SERVICES } from '../../../src/features/index.ts'
+import type { TenantData } from '../../../src/features/tenant/deletion/tenant-data.ts'
 import { rowsOf } from '../../../src/kv/engine/scan.ts'
 import { areAdjacent } from '../../../src/kv/range/merge.ts'
-import type { TenantId } from '../../../src/model/ids.ts'
-import type { ServiceContext, ServiceDescriptor } from '../../../src/services/descriptor.ts'
-import { SERVICES } from '../../../src/services/index.ts'
-import type { TenantData } from '../../../src/services/tenants/deletion/tenant-data.ts'
 import { messageOf, STREAM } from '../../modules/stream/store/harness.ts'
 import { checkDisk } from './disks.ts'
 import type { Machine } from './node.ts'
@@ -46,7 +46,7 @@ async function fill(it: BrokerWorld, tenant: string, sessions: number): Promise<
 }
 
 function dataOf({ node }: Machine): TenantData[] {
-  const spaces = SERVICES.map(({ keySpace }: ServiceDescriptor) => keySpace?.name)
+  const spaces = SERVICES.map(({ keySpace }: FeatureDescriptor) => keySpace?.name)
   return SPACES.map((space) => node!.services.running[spaces.indexOf(space)]!.tenantData!)
 }
 
@@ -70,7 +70,7 @@ test('a tenant leaves no key after splits, a merge and a crash, and its neighbou
   const stats = () =>
     it.up.map(({ node }) => {
       const { inbox, retain, dist } = node!.services.parts
-      return [(inbox as ServiceContext['inbox']).stored.named(10), retain.stats(), dist.stats().routes]
+      return [(inbox as FeatureContext['inbox']).stored.named(10), retain.stats(), dist.stats().routes]
     })
   for (const tenant of NEIGHBOURS) await fill(it, tenant, 2)
   const statsBefore = stats()

@@ -1,6 +1,6 @@
 /** A persistent session's SUBSCRIBE whose retained messages take long, because its client is slow or reconnects. */
 import { beforeAll, describe, expect, test } from 'vitest'
-import type { TenantId } from '../../../src/model/ids.ts'
+import type { TenantId } from '../../../src/domain/ids.ts'
 import { ConsumerTrial } from './consumer-trial.ts'
 import { connected, numbers, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
 

@@ -5,8 +5,8 @@ import { UsageError } from './options.js'
 const files = readdirSync('test', { recursive: true, encoding: 'utf8' })
   .map((name) => `test/${name.replaceAll('\\', '/')}`)
   .filter((path) => path.endsWith('.test.ts'))
-/** The folders of test/, and those that its kinds and `modules/services` contain. */
-const FOLDER = /^test\/((clients|faults|modules|modules\/services|simulation)\/)?[^/]+$/
+/** The folders of test/, and those that its kinds and `modules/features` contain. */
+const FOLDER = /^test\/((clients|faults|modules|modules\/features|simulation)\/)?[^/]+$/
 const folders = [...new Set(files.flatMap(foldersAbove))].filter((folder) => FOLDER.test(folder))
 const named = (...names) => folders.filter((folder) => names.includes(basename(folder))).map((folder) => `${folder}/`)
 
@@ -17,7 +17,7 @@ function foldersAbove(path) {
 /** The parts of paths that each subject selects. A folder's name is a subject too, and selects all folders of that name. */
 const SUBJECTS = new Map([
   ...folders.map((folder) => [basename(folder), named(basename(folder))]),
-  ['admin', named('services')],
+  ['admin', named('features')],
   ['embedded', ['test/modules/node/embedded/']],
   ['kv', named('kv', 'stores')],
   ['salvage', ['test/modules/node/salvage/']],

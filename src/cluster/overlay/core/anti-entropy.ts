@@ -1,4 +1,4 @@
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { Context, Reply } from './context.ts'
 import type { EntryEvent } from './effects.ts'
 import { LocalState } from './local-state.ts'

@@ -1,5 +1,5 @@
 import type { Random } from '../../../base/time/clock.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { OverlayCounters } from './counters.ts'
 import type { OverlayEvent, Payload } from './effects.ts'
 import type { Message, Position } from './message.ts'

@@ -1,4 +1,4 @@
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 
 export interface Now {
   /** Monotonic time in ms, used for all timers. */

@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.ts'
 import { Fifo } from '../../../base/collections/fifo.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { Position } from './message.ts'
 import { NODE_BYTES_MAX, NODE_ENTRIES_MAX, TOMBSTONES_MAX, VERSION_LEAP_MAX, VERSION_MAX } from './options.ts'
 import { Source } from './peer-state.ts'

@@ -1,5 +1,5 @@
 import { HybridClock, hlcToMs } from '../../../base/time/hlc.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import { hashBytes, hashText } from './hash.ts'
 import { HINT_TTL_MS_MAX, HINTS_MAX } from './options.ts'
 

@@ -1,4 +1,4 @@
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { Context, Reply } from './context.ts'
 import { BUCKETS, type Hint, isNewer, LwwMap, TOMBSTONE_TTL_MS } from './lww-map.ts'
 import type { HintPush } from './message.ts'

@@ -1,4 +1,4 @@
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { Hint } from './lww-map.ts'
 import type { Entry } from './versioned-map.ts'
 

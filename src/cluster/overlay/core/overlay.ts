@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.ts'
 import { choose, type Random } from '../../../base/time/clock.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import { AntiEntropy } from './anti-entropy.ts'
 import { type Context, Outbox, Reply } from './context.ts'
 import { OverlayCounters } from './counters.ts'

@@ -1,4 +1,4 @@
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import { hashText } from './hash.ts'
 import type { Delta, Position } from './message.ts'
 import { NODE_BYTES_MAX, NODE_ENTRIES_MAX, VERSION_LEAP_MAX } from './options.ts'

@@ -26,7 +26,7 @@
 
 import { isUtf8 } from 'node:buffer'
 import { asBuffer, BinaryReader, BinaryWriter, NON_THROWING } from '../../../base/bytes/binary.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import { BUCKETS, type Hint } from './lww-map.ts'
 import type { Delta, Digest, HintPush, HintSums, Message, Position } from './message.ts'
 import { HINT_TTL_MS_MAX, HINT_VALUE_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX, VERSION_MAX } from './options.ts'

@@ -1,7 +1,7 @@
 import { assert, unreachable } from '../../../base/assert.ts'
 import { FNV_OFFSET, fnvStep, hashText } from '../../../base/bytes/hash.ts'
 import { setBounded } from '../../../base/collections/bounded-map.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { BootstrapEvent } from './effects.ts'
 import type { Address, ClusterId } from './member.ts'
 import { type Header, type Hello, KNOWN_MAX } from './message.ts'

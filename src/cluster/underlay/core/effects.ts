@@ -1,4 +1,4 @@
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { Address, ClusterId, Metadata, UnderlayMember } from './member.ts'
 
 /**

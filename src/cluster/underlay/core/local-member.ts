@@ -1,4 +1,4 @@
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { Context } from './context.ts'
 import { type Address, INCARNATION_MAX, type MemberRecord, type Metadata } from './member.ts'
 

@@ -1,5 +1,5 @@
 import { choose } from '../../../base/time/clock.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { Context } from './context.ts'
 import {
   type Address,

@@ -1,5 +1,5 @@
 import { assert } from '../../../base/assert.ts'
-import type { Brand, NodeId } from '../../../model/ids.ts'
+import type { Brand, NodeId } from '../../../domain/ids.ts'
 
 /** A node's gossip address for both UDP and TCP, such as `10.0.0.1:7946` or `[fd00::1]:7946`. Never a DNS name. */
 export type Address = Brand<'Address'>

@@ -1,4 +1,4 @@
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { Address, ClusterId, MemberRecord, MemberState } from './member.ts'
 
 /** The messages of the membership protocol. They are the same over UDP and TCP. */

@@ -1,5 +1,5 @@
 import { choose } from '../../../base/time/clock.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { Context } from './context.ts'
 import type { LocalMember } from './local-member.ts'
 import type { Address } from './member.ts'

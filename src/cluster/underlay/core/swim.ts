@@ -1,6 +1,6 @@
 import { setBounded } from '../../../base/collections/bounded-map.ts'
 import { choose, type Random } from '../../../base/time/clock.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import { BroadcastQueue } from './broadcast-queue.ts'
 import type { Context } from './context.ts'
 import type { UnderlayCounters } from './counters.ts'

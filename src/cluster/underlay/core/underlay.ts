@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.ts'
 import type { Random } from '../../../base/time/clock.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import {
   type BootstrapInput,
   type BootstrapOptions,

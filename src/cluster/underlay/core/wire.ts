@@ -31,7 +31,7 @@ import {
   U64,
   variants,
 } from '../../../base/bytes/fields.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import { ADDRESS, METADATA, NAME, NAME_OR_EMPTY } from './bytes.ts'
 import { type Address, type ClusterId, INCARNATION_MAX, type MemberRecord, type MemberState } from './member.ts'
 import { type Header, type Hello, KNOWN_MAX, MESSAGE_BYTES_MAX, type Message, type Packet } from './message.ts'

@@ -8,7 +8,7 @@
  * the cluster and work with every release.
  */
 import type { Clock } from '../../../base/time/clock.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { Address, ClusterId } from '../core/index.ts'
 import type { Message, Packet } from '../core/message.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../core/wire.ts'

@@ -1,6 +1,6 @@
 import type { Logger } from '../../../base/logging.ts'
 import type { Clock } from '../../../base/time/clock.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { UnderlayNotice } from '../contract.ts'
 import { type ForeignNode, shownState, type UnderlayMember } from '../core/index.ts'
 

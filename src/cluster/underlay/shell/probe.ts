@@ -2,7 +2,7 @@
 import { randomInt } from 'node:crypto'
 import { isIP } from 'node:net'
 import type { Clock } from '../../../base/time/clock.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { Address, ClusterId, MemberRecord } from '../core/index.ts'
 import { type Header, type Message, type Packet, PROBE_SENDER } from '../core/message.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../core/wire.ts'

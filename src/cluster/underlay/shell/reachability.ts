@@ -1,7 +1,7 @@
 import type { Logger } from '../../../base/logging.ts'
 import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import type { Clock } from '../../../base/time/clock.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { Address, MemberRecord, Underlay, UnderlayMember } from '../core/index.ts'
 import type { AddressResolver } from './address-resolver.ts'
 import type { GossipProbe } from './probe.ts'

@@ -1,5 +1,5 @@
 import type { VNode } from 'preact'
-import { isConnectorDown } from '../../../model/connector-health.ts'
+import { isConnectorDown } from '../../../domain/connector-health.ts'
 import { call, useLoad } from '../../api/index.ts'
 import { plural } from '../../format.ts'
 import { href } from '../../router.ts'

@@ -1,6 +1,6 @@
 /** Shows the queues that need an operator. */
 import type { VNode } from 'preact'
-import { type LargeBacklog, largestBacklogs, type SizedConnector } from '../../../model/largest-backlogs.ts'
+import { type LargeBacklog, largestBacklogs, type SizedConnector } from '../../../domain/largest-backlogs.ts'
 import { call, type Result, useLoad } from '../../api/index.ts'
 import { formatBytes, formatCount, formatDuration, plural } from '../../format.ts'
 import { href } from '../../router.ts'

@@ -2,8 +2,8 @@
 import { useEffect, useState } from 'preact/hooks'
 import { call, type Result, useLoad, useStream, useTenant } from '../../api/index.ts'
 import { filterProblem } from '../../name-problems.ts'
-import { records } from '../streams/common.tsx'
-import { loadNewest } from '../streams/messages.tsx'
+import { records } from '../stream/common.tsx'
+import { loadNewest } from '../stream/messages.tsx'
 import type { Message } from '../topics/message.ts'
 
 const TYPING_DELAY_MS = 400

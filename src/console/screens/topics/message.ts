@@ -1,5 +1,5 @@
 /** Decodes payloads for display. */
-import { tryReadJson } from '../../../model/payload/json.ts'
+import { tryReadJson } from '../../../domain/payload/json.ts'
 import type { Result } from '../../api/index.ts'
 
 export type Message = Result<'GET /tenants/{tenant}/retained/message'>

@@ -1,6 +1,6 @@
 import type { ComponentChildren, VNode } from 'preact'
 import { useLayoutEffect, useState } from 'preact/hooks'
-import { describeEffect } from '../../../model/rule-effects.ts'
+import { describeEffect } from '../../../domain/rule-effects.ts'
 import { type Result, usePoll, useTenant } from '../../api/index.ts'
 import { formatCount, plural } from '../../format.ts'
 import { topicProblem } from '../../name-problems.ts'

@@ -1,6 +1,6 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import type { DeviceSecret } from '../../../services/users/secrets-csv.ts'
+import type { DeviceSecret } from '../../../features/users/secrets-csv.ts'
 import { ApiError, call, useLoad } from '../../api/index.ts'
 import { formatBytes, formatCount } from '../../format.ts'
 import { Checkbox, FieldError, FormDialog, Loading, Notice, Select, Text, TextField, toast } from '../../ui/index.ts'

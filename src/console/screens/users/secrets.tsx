@@ -7,7 +7,7 @@ import {
   GUARD_WARNING,
   isGuarded,
   SECRETS_HEADER,
-} from '../../../services/users/secrets-csv.ts'
+} from '../../../features/users/secrets-csv.ts'
 import { saveFile } from '../../api/index.ts'
 import { plural } from '../../format.ts'
 import { Store, useStore } from '../../store.ts'

@@ -6,9 +6,9 @@
  * never dropped to meet a queue's limits.
  */
 
+import { isShared } from '../../../domain/topic.ts'
 import { within } from '../../../kv/engine/bytes.ts'
 import type { QueryContext, Reader } from '../../../kv/range/coprocessor.ts'
-import { isShared } from '../../../model/topic.ts'
 import { appendDeadLetter, openDeadLetterQueue } from '../../dead-letters/store/dead-letter-queue.ts'
 import { putDeadLetter } from '../../dead-letters/store/dead-letters.ts'
 import { assignAll } from '../../groups/store/group-assign.ts'

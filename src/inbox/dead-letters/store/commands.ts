@@ -1,6 +1,6 @@
 import type { BinaryWriter } from '../../../base/bytes/binary.ts'
 import { BOOLEAN, listOf, struct, VARINT } from '../../../base/bytes/fields.ts'
-import { NO_BYTES } from '../../../model/message.ts'
+import { NO_BYTES } from '../../../domain/message.ts'
 import { findMember, openGroup } from '../../groups/store/group.ts'
 import { assignAll } from '../../groups/store/group-assign.ts'
 import { onlineMembers } from '../../groups/store/group-entries.ts'

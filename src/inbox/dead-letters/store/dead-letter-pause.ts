@@ -5,7 +5,7 @@
  * `aside-jobs.ts` has the jobs that use up their attempts meanwhile.
  */
 
-import { nextPauseMs } from '../../../model/dead-letter-pause.ts'
+import { nextPauseMs } from '../../../domain/dead-letter-pause.ts'
 import type { SharedGroupRecord } from '../../groups/store/group-record.ts'
 import type { Status } from '../../store/command.ts'
 import type { InboxTxn } from '../../store/transaction.ts'

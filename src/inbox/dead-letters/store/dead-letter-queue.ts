@@ -3,8 +3,8 @@
  * consumer. The first dead letter creates it. It stays when it is empty, so that no sequence number is used twice.
  */
 
-import type { InboxId } from '../../../model/ids.ts'
-import { NO_LIMIT } from '../../../model/queue-limits.ts'
+import type { InboxId } from '../../../domain/ids.ts'
+import { NO_LIMIT } from '../../../domain/queue-limits.ts'
 import { isRepeated, remember } from '../../queue/store/dedup.ts'
 import { failureOf } from '../../queue/store/queue-entry-codec.ts'
 import { newQueueState, type QueueState, storedBytes, storedMessages } from '../../queue/store/queue-record.ts'

@@ -1,4 +1,4 @@
-import { crossed, reaches, THRESHOLD_DEFAULTS, thresholds } from '../../../model/thresholds.ts'
+import { crossed, reaches, THRESHOLD_DEFAULTS, thresholds } from '../../../domain/thresholds.ts'
 import { ClientActivity, STALL_MS } from './client-activity.ts'
 
 /** A message should wait about this many ms at the client before its job begins. */

@@ -15,9 +15,9 @@
 
 import { assert } from '../../../base/assert.ts'
 import { BrokerError } from '../../../base/errors.ts'
-import { BY_PUBLISHER, type OrderBy } from '../../../model/group-order.ts'
-import type { Message, QoS } from '../../../model/message.ts'
-import { crossed } from '../../../model/thresholds.ts'
+import { BY_PUBLISHER, type OrderBy } from '../../../domain/group-order.ts'
+import type { Message, QoS } from '../../../domain/message.ts'
+import { crossed } from '../../../domain/thresholds.ts'
 import type { DeclineReason, FeedEntry, SessionHandle } from '../../contract.ts'
 import type { FailedDelivery, MemberFailCommand } from '../../dead-letters/store/types.ts'
 import { conflict } from '../../errors.ts'

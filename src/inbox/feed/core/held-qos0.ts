@@ -1,5 +1,5 @@
 import { Fifo } from '../../../base/collections/fifo.ts'
-import type { Message } from '../../../model/message.ts'
+import type { Message } from '../../../domain/message.ts'
 import type { FeedEntry, FeedMemory } from '../../contract.ts'
 
 /** Approximate bytes of memory of a waiting QoS 0 message, without its payload. */

@@ -1,7 +1,7 @@
 import { assert } from '../../../base/assert.ts'
 import type { Gate } from '../../../cluster/feature-gates.ts'
+import { type Message, remainingExpirySeconds } from '../../../domain/message.ts'
 import type { ReadBudget } from '../../../kv/flow/read-budget.ts'
-import { type Message, remainingExpirySeconds } from '../../../model/message.ts'
 import type { FeedEntry, FeedOptions } from '../../contract.ts'
 import type { Response } from '../../store/tables.ts'
 import type { LossReason, Outbox, Proposal, Timer } from './effects.ts'

@@ -1,4 +1,4 @@
-import { thresholds } from '../../../model/thresholds.ts'
+import { thresholds } from '../../../domain/thresholds.ts'
 import type { FeedEntry, FeedMemory } from '../../contract.ts'
 import type { Outbox } from './effects.ts'
 import { HeldQos0 } from './held-qos0.ts'

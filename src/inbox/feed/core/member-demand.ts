@@ -1,4 +1,4 @@
-import { crossed, thresholds } from '../../../model/thresholds.ts'
+import { crossed, thresholds } from '../../../domain/thresholds.ts'
 import { ASSIGN_MAX } from '../../groups/store/group-entries.ts'
 import type { MemberDemand } from '../../groups/store/types.ts'
 import { AckTimeout } from './ack-timeout.ts'

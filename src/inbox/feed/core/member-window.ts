@@ -1,6 +1,6 @@
+import { messageBytes } from '../../../domain/message.ts'
+import { thresholds } from '../../../domain/thresholds.ts'
 import type { ReadBudget } from '../../../kv/flow/read-budget.ts'
-import { messageBytes } from '../../../model/message.ts'
-import { thresholds } from '../../../model/thresholds.ts'
 import type { FeedEntry } from '../../contract.ts'
 import type { MemberDemand } from '../../groups/store/types.ts'
 import { SEQUENCES_MAX } from '../../queue/store/queue-entry-codec.ts'

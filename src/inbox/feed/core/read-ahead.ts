@@ -1,6 +1,6 @@
 import { Fifo } from '../../../base/collections/fifo.ts'
+import { thresholds } from '../../../domain/thresholds.ts'
 import type { ReadBudget } from '../../../kv/flow/read-budget.ts'
-import { thresholds } from '../../../model/thresholds.ts'
 import type { FeedEntry } from '../../contract.ts'
 
 /** Approximate memory of a decoded entry, without its stored bytes. */

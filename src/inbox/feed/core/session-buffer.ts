@@ -1,6 +1,6 @@
+import { unpoolMessage } from '../../../domain/message.ts'
+import { crossed, thresholds } from '../../../domain/thresholds.ts'
 import type { ReadBudget } from '../../../kv/flow/read-budget.ts'
-import { unpoolMessage } from '../../../model/message.ts'
-import { crossed, thresholds } from '../../../model/thresholds.ts'
 import { availableBytes, ReadAhead, type SizedEntry } from './read-ahead.ts'
 
 /**

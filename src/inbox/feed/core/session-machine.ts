@@ -15,8 +15,8 @@
  */
 
 import { assert } from '../../../base/assert.ts'
-import { unpoolMessage } from '../../../model/message.ts'
-import { crossed, thresholds } from '../../../model/thresholds.ts'
+import { unpoolMessage } from '../../../domain/message.ts'
+import { crossed, thresholds } from '../../../domain/thresholds.ts'
 import type { FeedEntry, SessionHandle } from '../../contract.ts'
 import { conflict } from '../../errors.ts'
 import { NO_LAG, type TrimCommand } from '../../queue/store/types.ts'

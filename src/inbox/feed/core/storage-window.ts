@@ -1,4 +1,4 @@
-import { THRESHOLD_DEFAULTS, thresholds } from '../../../model/thresholds.ts'
+import { THRESHOLD_DEFAULTS, thresholds } from '../../../domain/thresholds.ts'
 
 export const STORAGE_WINDOW_MAX = THRESHOLD_DEFAULTS.storageWindowMax
 /** The window holds the consumption of this many periods, so an exhausted window also grows by this factor. */

@@ -18,7 +18,7 @@
  */
 
 import { BinaryWriter } from '../../../base/bytes/binary.ts'
-import { type Message, STORED_MESSAGE } from '../../../model/message.ts'
+import { type Message, STORED_MESSAGE } from '../../../domain/message.ts'
 import type { FeedEntry } from '../../contract.ts'
 import { decodeEntry, EntryCache, packetIdOf, RELEASED_VALUE } from '../../queue/store/queue-entry-codec.ts'
 import type { Identity } from '../../repeat-filter.ts'

@@ -1,5 +1,5 @@
-import type { NodeId } from '../../../model/ids.ts'
-import { crossed, thresholds } from '../../../model/thresholds.ts'
+import type { NodeId } from '../../../domain/ids.ts'
+import { crossed, thresholds } from '../../../domain/thresholds.ts'
 import type { Peers } from '../../../rpc/index.ts'
 import { WATCH } from './channels.ts'
 import { type ForwardedQos0, WatchRequestWriter } from './codec.ts'

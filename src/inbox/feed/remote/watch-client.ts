@@ -1,6 +1,6 @@
 import { coalesce } from '../../../base/scheduling/coalesce.ts'
 import type { Clock } from '../../../base/time/clock.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { Peers, StreamCall } from '../../../rpc/index.ts'
 import type { InboxRanges } from '../../ranges.ts'
 import type { RunningFeed } from '../types.ts'

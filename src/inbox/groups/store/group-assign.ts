@@ -3,7 +3,7 @@
  * describes the data model.
  */
 
-import type { OrderBy } from '../../../model/group-order.ts'
+import type { OrderBy } from '../../../domain/group-order.ts'
 import { isAside, pruneAside, scheduleProbe } from '../../dead-letters/store/aside-jobs.ts'
 import { pinnedMember, updatePins } from '../../dead-letters/store/suspect-pins.ts'
 import { releaseChildIfDue } from '../../partitions/store/group-division.ts'

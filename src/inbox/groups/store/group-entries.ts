@@ -3,8 +3,8 @@
  * `group.ts`.
  */
 
-import { BY_PUBLISHER, orderingKey } from '../../../model/group-order.ts'
-import type { QoS } from '../../../model/message.ts'
+import { BY_PUBLISHER, orderingKey } from '../../../domain/group-order.ts'
+import type { QoS } from '../../../domain/message.ts'
 import type { FeedEntry } from '../../contract.ts'
 import { decodeEntry } from '../../queue/store/queue-entry-codec.ts'
 import type { QueueState } from '../../queue/store/queue-record.ts'

@@ -3,8 +3,8 @@
  * in-flight limit, so that a slow member of an ordered group does not delay the others.
  */
 
-import { BY_PUBLISHER, orderingKey } from '../../../model/group-order.ts'
-import type { Message } from '../../../model/message.ts'
+import { BY_PUBLISHER, orderingKey } from '../../../domain/group-order.ts'
+import type { Message } from '../../../domain/message.ts'
 import { after, PART_RETURNED, partStart, sequenceKey, sequenceOf, textKey } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import {

@@ -1,6 +1,6 @@
 import { TEXT } from '../../../base/bytes/fields.ts'
 import type { SubscriptionOptions } from '../../../dist/index.ts'
-import type { OrderBy } from '../../../model/group-order.ts'
+import type { OrderBy } from '../../../domain/group-order.ts'
 import type { FeedEntry, InboxLimits } from '../../contract.ts'
 import type { QueueLoad } from '../../queue/store/queue-record.ts'
 import type { HasChildren, Keyed } from '../../store/command.ts'

@@ -4,7 +4,7 @@
  * Hot path (benchmark: `persistent`).
  */
 
-import { type Message, messageBytes } from '../../../model/message.ts'
+import { type Message, messageBytes } from '../../../domain/message.ts'
 import type { InsertResult } from '../../contract.ts'
 import { assign } from '../../groups/store/group-assign.ts'
 import { dropReturned, isOnline } from '../../groups/store/group-entries.ts'

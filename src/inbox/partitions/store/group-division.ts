@@ -6,8 +6,8 @@
  * 3. Release: members are notified to read the child, once the entries from before the cut cannot be overtaken.
  */
 
+import { BY_PUBLISHER, type OrderBy } from '../../../domain/group-order.ts'
 import type { Reader } from '../../../kv/range/coprocessor.ts'
-import { BY_PUBLISHER, type OrderBy } from '../../../model/group-order.ts'
 import type { InboxLimits } from '../../contract.ts'
 import {
   assignedTo,

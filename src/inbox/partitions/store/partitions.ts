@@ -6,7 +6,7 @@
  * in the `d` bits of `p`. A division gives those with the next bit set to its *child*, `p + 2^d`. Partition 0, the *root*,
  * is the queue that a group starts with, and the only one that has a route.
  */
-import type { InboxId } from '../../../model/ids.ts'
+import type { InboxId } from '../../../domain/ids.ts'
 
 export const PARTITIONS_MAX = 32
 /** Outside the store, an entry's sequence number includes its partition times this, which makes it unique in its group. */

@@ -1,5 +1,5 @@
 import { BinaryWriter } from '../../../base/bytes/binary.ts'
-import { OFFLINE_REASONS, type OfflineReason } from '../../../model/presence.ts'
+import { OFFLINE_REASONS, type OfflineReason } from '../../../domain/presence.ts'
 import { open, RECORD_VERSION, recordKind } from '../../store/records.ts'
 import { KIND_PRESENCE } from '../../store/schema.ts'
 import { storedOneOf } from '../../store/wire.ts'

@@ -7,7 +7,7 @@
  */
 
 import { VARINT } from '../../../base/bytes/fields.ts'
-import type { OfflineReason } from '../../../model/presence.ts'
+import type { OfflineReason } from '../../../domain/presence.ts'
 import type { Session } from '../../sessions/store/session-record.ts'
 import type { Keyed, Status } from '../../store/command.ts'
 import { defineCommand } from '../../store/definition.ts'

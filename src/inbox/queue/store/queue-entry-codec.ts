@@ -17,7 +17,7 @@
 
 import { Buffer } from 'node:buffer'
 import { asBuffer, BinaryWriter } from '../../../base/bytes/binary.ts'
-import { type Message, messageBytes, type QoS, readMessage, writeMessage } from '../../../model/message.ts'
+import { type Message, messageBytes, type QoS, readMessage, writeMessage } from '../../../domain/message.ts'
 import type { FeedEntry, InsertTarget } from '../../contract.ts'
 import { readExtension, writeExtension } from '../../store/extensions.ts'
 import { createRecordReader } from '../../store/wire.ts'

@@ -5,7 +5,7 @@
  * nothing is read before then. A *pass* then deletes the expired entries: see `inserts/store/expiry-pass.ts`.
  */
 import { hlcToMs } from '../../../base/time/hlc.ts'
-import type { Message } from '../../../model/message.ts'
+import type { Message } from '../../../domain/message.ts'
 import type { InboxState } from '../../store/transaction.ts'
 import { decodeEntry } from './queue-entry-codec.ts'
 import type { QueueState } from './queue-record.ts'

@@ -1,5 +1,5 @@
-import type { OrderBy } from '../../../model/group-order.ts'
-import type { Message, QoS } from '../../../model/message.ts'
+import type { OrderBy } from '../../../domain/group-order.ts'
+import type { Message, QoS } from '../../../domain/message.ts'
 import type {
   Allowance,
   ConnectorBacklog,

@@ -1,6 +1,6 @@
 import type { BinaryWriter } from '../../../base/bytes/binary.ts'
 import { BOOLEAN, listOf, NULLABLE, struct, TEXT, VARINT } from '../../../base/bytes/fields.ts'
-import type { Message } from '../../../model/message.ts'
+import type { Message } from '../../../domain/message.ts'
 import type { Will } from '../../contract.ts'
 import { OFFLINE_REASON } from '../../presence/store/presence-record.ts'
 import { LIMITS } from '../../queue/store/queue-record.ts'

@@ -1,6 +1,6 @@
 /** The retained messages that a pending subscription still owes to its client. */
 import type { SubscriptionOptions } from '../../../dist/index.ts'
-import { isShared } from '../../../model/topic.ts'
+import { isShared } from '../../../domain/topic.ts'
 import type { InboxSubscription, OwedRetained } from '../contract.ts'
 
 /** A record of an older release has no place in the queue, so its retained messages precede all unsent ones. */

@@ -1,7 +1,7 @@
 import { asBuffer, BinaryWriter } from '../../../base/bytes/binary.ts'
 import { listOf, struct, TEXT, VARINT } from '../../../base/bytes/fields.ts'
 import { packOptions, type SubscriptionOptions, unpackOptions } from '../../../dist/index.ts'
-import type { QoS } from '../../../model/message.ts'
+import type { QoS } from '../../../domain/message.ts'
 import type { InboxSubscription, OwedRetained, StreamPosition } from '../../contract.ts'
 import { type SubscriptionExtension as Extension, readExtension, writeExtension } from '../../store/extensions.ts'
 import { RECORD_VERSION } from '../../store/records.ts'

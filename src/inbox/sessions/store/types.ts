@@ -1,4 +1,4 @@
-import type { OfflineReason } from '../../../model/presence.ts'
+import type { OfflineReason } from '../../../domain/presence.ts'
 import type { InboxLimits, InboxSubscription, Will } from '../../contract.ts'
 import type { Fenced, Keyed } from '../../store/command.ts'
 

@@ -1,5 +1,5 @@
 import { BinaryWriter } from '../../../base/bytes/binary.ts'
-import { STORED_MESSAGE } from '../../../model/message.ts'
+import { STORED_MESSAGE } from '../../../domain/message.ts'
 import type { Will } from '../../contract.ts'
 import { open, RECORD_VERSION, recordKind } from '../../store/records.ts'
 import { KIND_WILL } from '../../store/schema.ts'

@@ -1,6 +1,6 @@
 import { VARINT } from '../../../base/bytes/fields.ts'
 import { hlcToMs } from '../../../base/time/hlc.ts'
-import type { Message } from '../../../model/message.ts'
+import type { Message } from '../../../domain/message.ts'
 import type { PublishNumbers } from '../../sessions/store/numbers-record.ts'
 import { NEVER_SECONDS } from '../../sessions/store/session-record.ts'
 import type { Keyed, Status } from '../../store/command.ts'

@@ -36,7 +36,7 @@ export const PRESSURE_LIMITS: PressureLimits = {
 
 /** Hysteresis for a full disk: writes resume only when the free space exceeds the minimum by this part of the reserve. */
 const RELIEF_SHARE = 0.1
-/** Space is short from this many reserves above the minimum. The largest queues and streams then stop: see `services/space`. */
+/** Space is short from this many reserves above the minimum. The largest queues and streams then stop: see `features/space`. */
 export const SHORT_RESERVES = 1
 /** The engine reclaims space urgently from this many reserves above the minimum, so that deleted data stops no queue. */
 const RECLAIM_RESERVES = SHORT_RESERVES + 0.5

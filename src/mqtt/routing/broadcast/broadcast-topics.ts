@@ -1,4 +1,4 @@
-import type { TenantId } from '../../../model/ids.ts'
+import type { TenantId } from '../../../domain/ids.ts'
 import { Wait } from '../waiting/wait.ts'
 import type { Broadcast } from './broadcast.ts'
 

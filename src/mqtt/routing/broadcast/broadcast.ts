@@ -1,5 +1,5 @@
 import type { MatchedInbox, UnlistedSessions } from '../../../dist/index.ts'
-import type { TenantId } from '../../../model/ids.ts'
+import type { TenantId } from '../../../domain/ids.ts'
 import { MergedWalk, type WalkPart } from './merged-walk.ts'
 
 export interface BroadcastMessage {

@@ -7,9 +7,9 @@
  */
 
 import type { Scheduler } from '../../../base/scheduling/scheduler.ts'
+import type { TenantId } from '../../../domain/ids.ts'
+import { messageBytes, unpoolMessage } from '../../../domain/message.ts'
 import type { EventBus } from '../../../events/index.ts'
-import type { TenantId } from '../../../model/ids.ts'
-import { messageBytes, unpoolMessage } from '../../../model/message.ts'
 import { deliverTo, type LocalSubscriptions, targetOf } from '../clean/local-targets.ts'
 import type { Subscriber } from '../clean/subscriber.ts'
 import { Publication } from '../publication.ts'

@@ -1,8 +1,8 @@
 /** Splits a client's overlapping subscriptions into copies, for the tenant setting `overlappingSubscriptions: copy-each`. */
 
 import type { MatchedInbox, SubscriptionOptions } from '../../../dist/index.ts'
+import type { QoS } from '../../../domain/message.ts'
 import type { InsertTarget } from '../../../inbox/index.ts'
-import type { QoS } from '../../../model/message.ts'
 import type { Publication } from '../publication.ts'
 import type { LocalTarget } from './subscriber.ts'
 

@@ -4,8 +4,8 @@
  * Hot path: allocates nothing for plain subscribers (bench: `pairs`, `fan-out`).
  */
 
+import type { TenantId } from '../../../domain/ids.ts'
 import { CLEAN_SESSIONS } from '../../../inbox/index.ts'
-import type { TenantId } from '../../../model/ids.ts'
 import type { Fanout } from '../lookup/fanout.ts'
 import type { Publication } from '../publication.ts'
 import type { PublishCompletion } from '../publish-completion.ts'

@@ -1,4 +1,4 @@
-import type { Message } from '../../../model/message.ts'
+import type { Message } from '../../../domain/message.ts'
 import { FlushQueue } from '../../connection/flush-queue.ts'
 import { WriteBuffer } from '../../connection/write-buffer.ts'
 import { TrafficCounters } from '../../metrics/traffic-counters.ts'

@@ -1,7 +1,7 @@
 /** Merges a clean session's matching subscriptions into one target, and delivers a message to it. Hot path. */
 
 import type { SubscriptionOptions } from '../../../dist/index.ts'
-import type { TenantId } from '../../../model/ids.ts'
+import type { TenantId } from '../../../domain/ids.ts'
 import type { Publication } from '../publication.ts'
 import { type LocalTarget, type Subscriber, toTarget } from './subscriber.ts'
 

@@ -1,7 +1,7 @@
 import type { MatchedGroup } from '../../../dist/index.ts'
+import type { TenantId } from '../../../domain/ids.ts'
+import type { Message } from '../../../domain/message.ts'
 import type { DeclineReason, Identity } from '../../../inbox/index.ts'
-import type { TenantId } from '../../../model/ids.ts'
-import type { Message } from '../../../model/message.ts'
 import type { ProtocolVersion } from '../../codec/index.ts'
 import type { Publication } from '../publication.ts'
 

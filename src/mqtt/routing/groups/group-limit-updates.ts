@@ -1,6 +1,6 @@
 import { heapCapacity } from '../../../base/collections/capacity.ts'
+import type { InboxId, TenantId } from '../../../domain/ids.ts'
 import { type Inbox, type InsertTarget, NO_CONNECTION } from '../../../inbox/index.ts'
-import type { InboxId, TenantId } from '../../../model/ids.ts'
 import type { TenantSettings } from '../../../plugin/index.ts'
 import { groupLimitsOf } from '../../subscriptions/session-routes.ts'
 

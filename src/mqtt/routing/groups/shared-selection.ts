@@ -1,6 +1,6 @@
 import { FNV_OFFSET, hashText, pickByRendezvous } from '../../../base/bytes/hash.ts'
+import { type OrderBy, orderingKey } from '../../../domain/group-order.ts'
 import type { DeclineReason } from '../../../inbox/index.ts'
-import { type OrderBy, orderingKey } from '../../../model/group-order.ts'
 import type { LocalTarget, Subscriber } from '../clean/subscriber.ts'
 import type { LocalGroup } from '../lookup/local-table.ts'
 import type { Publication } from '../publication.ts'

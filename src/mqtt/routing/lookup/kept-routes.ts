@@ -5,8 +5,8 @@
 
 import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import type { Clock } from '../../../base/time/clock.ts'
-import type { TenantId } from '../../../model/ids.ts'
-import { crossed, exceeds, thresholds } from '../../../model/thresholds.ts'
+import type { TenantId } from '../../../domain/ids.ts'
+import { crossed, exceeds, thresholds } from '../../../domain/thresholds.ts'
 
 /** Approximate memory of a route here and in one node's route table, without its filter. */
 const ROUTE_BYTES = 200

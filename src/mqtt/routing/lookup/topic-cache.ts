@@ -9,8 +9,8 @@
 import { hashBytes } from '../../../base/bytes/hash.ts'
 import { slotCapacity } from '../../../base/collections/capacity.ts'
 import type { TopicEntry } from '../../../dist/index.ts'
-import type { TenantId } from '../../../model/ids.ts'
-import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../../model/thresholds.ts'
+import type { TenantId } from '../../../domain/ids.ts'
+import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../../domain/thresholds.ts'
 import { hasControlCharacters } from '../../codec/index.ts'
 import type { Move, TopicPrefix } from '../rows.ts'
 

@@ -1,6 +1,6 @@
 import type { Dist, TopicEntry } from '../../../dist/index.ts'
+import type { TenantId } from '../../../domain/ids.ts'
 import type { ReservedTopics } from '../../../events/index.ts'
-import type { TenantId } from '../../../model/ids.ts'
 import type { SettingsSource } from '../../../tenant/index.ts'
 import { checkTopicName, hasControlCharacters, REASON } from '../../codec/index.ts'
 import type { Metadata } from '../../lifecycle/exclusions.ts'

@@ -2,11 +2,11 @@ import { BrokerError, isTemporary } from '../../../base/errors.ts'
 import { retry } from '../../../base/scheduling/backoff.ts'
 import { isPromise } from '../../../base/scheduling/is-promise.ts'
 import type { Clock } from '../../../base/time/clock.ts'
+import type { TenantId } from '../../../domain/ids.ts'
+import { type Message, messageBytes, NO_BYTES } from '../../../domain/message.ts'
+import { isOverQuota } from '../../../domain/refusals.ts'
 import { type EventBus, eventFailureReason } from '../../../events/index.ts'
 import { refusesGrowth } from '../../../kv/client/transport.ts'
-import type { TenantId } from '../../../model/ids.ts'
-import { type Message, messageBytes, NO_BYTES } from '../../../model/message.ts'
-import { isOverQuota } from '../../../model/refusals.ts'
 import {
   type Retain,
   RetainFull,

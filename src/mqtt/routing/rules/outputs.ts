@@ -1,6 +1,6 @@
 /** The identities and timestamps of the messages that rules make of one input. */
-import type { InboxId } from '../../../model/ids.ts'
-import type { Message } from '../../../model/message.ts'
+import type { InboxId } from '../../../domain/ids.ts'
+import type { Message } from '../../../domain/message.ts'
 import type { DedupKey } from '../publish-completion.ts'
 import type { Output } from '../rows.ts'
 

@@ -1,9 +1,9 @@
 /** Routes the results of the rules step. Hot path for topics that have a rule (benchmark: `rules`). */
 
+import type { TenantId } from '../../../domain/ids.ts'
+import type { Message } from '../../../domain/message.ts'
+import { isOverQuota, QueueFull } from '../../../domain/refusals.ts'
 import { eventFailureReason } from '../../../events/index.ts'
-import type { TenantId } from '../../../model/ids.ts'
-import type { Message } from '../../../model/message.ts'
-import { isOverQuota, QueueFull } from '../../../model/refusals.ts'
 import type { RetainReservation, RetainResult } from '../../../retain/index.ts'
 import type { SessionBroadcasts } from '../broadcast/session-broadcasts.ts'
 import type { Dispatcher, Keyed } from '../dispatcher.ts'

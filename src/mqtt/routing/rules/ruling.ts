@@ -1,5 +1,5 @@
 /** The results of the publish stage's rules step. */
-import type { Message } from '../../../model/message.ts'
+import type { Message } from '../../../domain/message.ts'
 
 export interface Problem {
   field: 'topic' | 'payload' | 'retain'

@@ -1,7 +1,7 @@
 import { compareUtf8 } from '../../../base/collections/top-k.ts'
 import type { MatchedInbox, SessionWalk, TopicEntry, UnlistedSessions } from '../../../dist/index.ts'
-import type { InboxId } from '../../../model/ids.ts'
-import { exceeds } from '../../../model/thresholds.ts'
+import type { InboxId } from '../../../domain/ids.ts'
+import { exceeds } from '../../../domain/thresholds.ts'
 
 /** Whether the copies of a message for a topic's listed sessions are too large to be written at once. */
 export function isLargeFanout({ inboxes }: TopicEntry, contentBytes: number): boolean {

@@ -1,6 +1,6 @@
 import { bufferCapacity, heapCapacity } from '../../../base/collections/capacity.ts'
 import { BrokerError } from '../../../base/errors.ts'
-import type { TenantId } from '../../../model/ids.ts'
+import type { TenantId } from '../../../domain/ids.ts'
 import { type Entry, PublisherQueue } from './publisher-queue.ts'
 import { Wait } from './wait.ts'
 

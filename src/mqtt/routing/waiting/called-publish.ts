@@ -1,5 +1,5 @@
-import type { TenantId } from '../../../model/ids.ts'
-import type { Message } from '../../../model/message.ts'
+import type { TenantId } from '../../../domain/ids.ts'
+import type { Message } from '../../../domain/message.ts'
 import type { OriginName } from '../origins.ts'
 import type { PublishContext, Published } from '../publish-completion.ts'
 import type { PublisherQueue } from './publisher-queue.ts'

@@ -9,7 +9,7 @@
 
 import { BrokerError } from '../../../base/errors.ts'
 import type { Clock } from '../../../base/time/clock.ts'
-import type { NodeId, TenantId } from '../../../model/ids.ts'
+import type { NodeId, TenantId } from '../../../domain/ids.ts'
 import { CHANNEL, jsonCodec, type RequestChannel } from '../../../rpc/index.ts'
 import type { LiveBarrierCluster } from '../../outbound/live-barrier.ts'
 

@@ -1,5 +1,5 @@
+import { THRESHOLD_DEFAULTS } from '../../../domain/thresholds.ts'
 import type { WriteLimit } from '../../../kv/flow/write-window.ts'
-import { THRESHOLD_DEFAULTS } from '../../../model/thresholds.ts'
 
 export const LIGHT_WRITES_MAX = THRESHOLD_DEFAULTS.lightWritesMax
 

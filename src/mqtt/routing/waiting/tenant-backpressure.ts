@@ -1,5 +1,5 @@
+import type { TenantId } from '../../../domain/ids.ts'
 import type { WriteWindow } from '../../../kv/flow/write-window.ts'
-import type { TenantId } from '../../../model/ids.ts'
 
 /**
  * The limit on a tenant's pending storage writes while other tenants are writing too. Above it, the tenant's publishers

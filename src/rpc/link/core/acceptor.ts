@@ -1,7 +1,7 @@
 import { Buffer } from 'node:buffer'
 import { unreachable } from '../../../base/assert.ts'
 import type { ClockSample } from '../../../cluster/time/cluster-clock.ts'
-import type { NodeId } from '../../../model/ids.ts'
+import type { NodeId } from '../../../domain/ids.ts'
 import type { DiscardReason, LinkKind } from '../../contract.ts'
 import { type ClockVerdict, checkClockSkew } from './clock-skew.ts'
 import { Flow, type OutFrame } from './flow.ts'

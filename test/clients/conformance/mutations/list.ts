@@ -99,7 +99,7 @@ const CODEC: readonly Mutation[] = [
     caughtBy: 'a packet over the announced size ends the connection with 0x95',
   },
   {
-    file: 'model/topic.ts',
+    file: 'domain/topic.ts',
     before: 'if (i < last && (code === HASH || filter.charCodeAt(i + 1) !== SLASH)) return false',
     after: 'if (i < last && filter.charCodeAt(i + 1) !== SLASH) return false',
     caughtBy: '# must be the last level and occupy all of it',
@@ -391,13 +391,13 @@ const WILLS_AND_EXPIRY: readonly Mutation[] = [
     caughtBy: 'DISCONNECT may change the expiry of a session that has one',
   },
   {
-    file: 'model/message.ts',
+    file: 'domain/message.ts',
     before: 'const left = message.expirySeconds - Math.max(0, waited)',
     after: 'const left = message.expirySeconds - Math.min(0, waited)',
     caughtBy: 'an expired message is not delivered, and others carry their remaining expiry interval',
   },
   {
-    file: 'model/message.ts',
+    file: 'domain/message.ts',
     before: 'const waited = Math.floor((nowMs - hlcToMs(message.timestamp)) / 1000)',
     after: 'const waited = Math.floor((nowMs - hlcToMs(message.timestamp)) / 1000) + 1',
     caughtBy: 'a message that does not wait keeps its expiry interval',

@@ -1,5 +1,5 @@
 /** Checks the guarantee of streams against what the clients saw. The simulator and the chaos run share it. */
-import { topicMatches } from '../../../../src/model/topic.ts'
+import { topicMatches } from '../../../../src/domain/topic.ts'
 import type { Publish } from '../../durability/checker.ts'
 
 /** Nodes agree on cluster time within about one network delay. */

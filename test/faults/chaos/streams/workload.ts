@@ -1,7 +1,7 @@
 /** The clients that write and read streams, in the simulator and in the chaos run. */
 import type { Packet } from 'mqtt-packet'
-import { partitionOf } from '../../../../src/model/connector-inbox.ts'
-import type { TenantId } from '../../../../src/model/ids.ts'
+import { partitionOf } from '../../../../src/domain/connector-inbox.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import type { StreamDefinition } from '../../../../src/stream/contract.ts'
 import { partitionName, segmentKey } from '../../../../src/stream/store/schema.ts'
 import { newHistory, type Publish } from '../../durability/checker.ts'

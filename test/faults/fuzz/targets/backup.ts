@@ -1,13 +1,13 @@
 import { readFileSync } from 'node:fs'
 import { crc32 } from 'node:zlib'
-import { BLOCK_HEAD_BYTES, encodeBlock, PREAMBLE_BYTES } from '../../../../src/services/backup/format/blocks.ts'
-import { verifyBackup } from '../../../../src/services/backup/format/index.ts'
-import { FORMAT } from '../../../modules/services/backup/sample.ts'
+import { BLOCK_HEAD_BYTES, encodeBlock, PREAMBLE_BYTES } from '../../../../src/features/backup/format/blocks.ts'
+import { verifyBackup } from '../../../../src/features/backup/format/index.ts'
+import { FORMAT } from '../../../modules/features/backup/sample.ts'
 import type { FuzzTarget } from '../fuzz.ts'
 
 /** The reader of `flockmq backup verify` and `flockmq restore`. */
 export const target: FuzzTarget = {
-  samples: () => [readFileSync('test/modules/services/backup/fixtures/v1.backup')],
+  samples: () => [readFileSync('test/modules/features/backup/fixtures/v1.backup')],
   // The checksums stop almost every mutation, so three inputs in four get valid ones and reach the decoders.
   run: (input) => verifyBackup(FORMAT, [crc32(input) % 4 === 0 ? input : withValidBlockChecksums(input)]),
 }

@@ -1,6 +1,6 @@
 import { decodeText } from '../../../../src/base/io/text-file.ts'
-import { formatConfig } from '../../../../src/services/import/cli/run.ts'
-import { fixture, fromBifromq } from '../../../modules/services/import/convert.ts'
+import { formatConfig } from '../../../../src/features/import/cli/run.ts'
+import { fixture, fromBifromq } from '../../../modules/features/import/convert.ts'
 import type { FuzzTarget } from '../fuzz.ts'
 
 /** `flockmq import bifromq`. */

@@ -1,5 +1,5 @@
 import { decodeText } from '../../../../src/base/io/text-file.ts'
-import { fixture, fromDynamicSecurity } from '../../../modules/services/import/convert.ts'
+import { fixture, fromDynamicSecurity } from '../../../modules/features/import/convert.ts'
 import type { FuzzTarget } from '../fuzz.ts'
 
 /** The JSON file of mosquitto's dynamic-security plugin. */

@@ -1,6 +1,6 @@
 import { decodeText } from '../../../../src/base/io/text-file.ts'
-import { formatConfig } from '../../../../src/services/import/cli/run.ts'
-import { fixture, fromMosquitto } from '../../../modules/services/import/convert.ts'
+import { formatConfig } from '../../../../src/features/import/cli/run.ts'
+import { fixture, fromMosquitto } from '../../../modules/features/import/convert.ts'
 import type { FuzzTarget } from '../fuzz.ts'
 
 const files = { passwd: fixture('passwd'), acl: fixture('acl'), 'conf.d/bridge.conf': fixture('conf.d/bridge.conf') }

@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs'
-import { DEFAULT_TENANT } from '../../../../src/model/ids.ts'
-import { verifyBackup, writeBackup } from '../../../../src/services/backup/format/index.ts'
-import { convertMosquittoDb } from '../../../../src/services/import/mosquitto-db.ts'
-import { MosquittoDb } from '../../../../src/services/import/mosquitto-db-file.ts'
-import { FORMAT } from '../../../modules/services/backup/sample.ts'
+import { DEFAULT_TENANT } from '../../../../src/domain/ids.ts'
+import { verifyBackup, writeBackup } from '../../../../src/features/backup/format/index.ts'
+import { convertMosquittoDb } from '../../../../src/features/import/mosquitto-db.ts'
+import { MosquittoDb } from '../../../../src/features/import/mosquitto-db-file.ts'
+import { FORMAT } from '../../../modules/features/backup/sample.ts'
 import type { FuzzTarget } from '../fuzz.ts'
 
 const HEADER = { id: 'fuzz', createdAtMs: 1_700_000_000_000, source: 'fuzz', tenant: null }
@@ -13,7 +13,7 @@ const HEADER = { id: 'fuzz', createdAtMs: 1_700_000_000_000, source: 'fuzz', ten
  * sample, through `writeSampleDb`. The process memory that it leaked into a user name was set to zero.
  */
 export const target: FuzzTarget = {
-  samples: () => [readFileSync('test/modules/services/import/mosquitto-2.0.11.db')],
+  samples: () => [readFileSync('test/modules/features/import/mosquitto-2.0.11.db')],
   async run(input) {
     const source = { size: input.length, read: (at: number, length: number) => input.subarray(at, at + length) }
     const db = new MosquittoDb(source, 'mosquitto.db')

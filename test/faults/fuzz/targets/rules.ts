@@ -3,7 +3,7 @@
  * expression and the message's payload. Whatever the checker accepts must evaluate safely.
  */
 import assert from 'node:assert/strict'
-import { isValidTopicName } from '../../../../src/model/topic.ts'
+import { isValidTopicName } from '../../../../src/domain/topic.ts'
 import { decodeForwarded } from '../../../../src/mqtt/codec/index.ts'
 import { RULE_LIMITS } from '../../../../src/rules/contract.ts'
 import { CONTEXT, messageOf, rulesOf } from '../../../modules/rules/core.ts'

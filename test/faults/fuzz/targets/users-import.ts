@@ -1,4 +1,4 @@
-import { readUpload } from '../../../../src/services/users/files/upload.ts'
+import { readUpload } from '../../../../src/features/users/files/upload.ts'
 import type { FuzzTarget } from '../fuzz.ts'
 
 const HASH = `$7$101$${'A'.repeat(16)}$${'B'.repeat(86)}==`

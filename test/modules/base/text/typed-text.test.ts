@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { OptionUnit } from '../../../../src/base/options/option.ts'
 import { findAmbiguity } from '../../../../src/base/options/quantity.ts'
-import { findStray, findStrayInPattern, markStray } from '../../../../src/model/stray-characters.ts'
+import { findStray, findStrayInPattern, markStray } from '../../../../src/domain/stray-characters.ts'
 
 test.each([
   ['dev1 ', 'ends with a space'],

@@ -5,7 +5,7 @@ import type { Message } from '../../../../src/cluster/overlay/core/message.ts'
 import { LAN } from '../../../../src/cluster/overlay/core/options.ts'
 import { sourceIdOf } from '../../../../src/cluster/overlay/core/peer-state.ts'
 import { encodePayload } from '../../../../src/cluster/overlay/core/wire.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { bytes } from './sim-overlay.ts'
 import { Wires } from './wires.ts'
 

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { seededRandom } from '../../../../src/base/time/clock.ts'
 import { bucketOf, type Hint, isNewer, LwwMap, TOMBSTONE_TTL_MS } from '../../../../src/cluster/overlay/core/lww-map.ts'
 import { HINT_TTL_MS_MAX, HINTS_MAX } from '../../../../src/cluster/overlay/core/options.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { seeds } from '../../../simulation/simulator/seeds.ts'
 import { bytes } from './sim-overlay.ts'
 

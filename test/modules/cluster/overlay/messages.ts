@@ -1,5 +1,5 @@
 import type { Message } from '../../../../src/cluster/overlay/core/message.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { bytes } from './sim-overlay.ts'
 
 /** One sample of each message, with its encoding: type | length | body. */

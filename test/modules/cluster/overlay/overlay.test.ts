@@ -4,7 +4,7 @@ import type { Delta, Message } from '../../../../src/cluster/overlay/core/messag
 import { HINT_TTL_MS_MAX, LAN, VALUE_BYTES_MAX } from '../../../../src/cluster/overlay/core/options.ts'
 import { sourceIdOf } from '../../../../src/cluster/overlay/core/peer-state.ts'
 import { encodePayload } from '../../../../src/cluster/overlay/core/wire.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { bytes, text } from './sim-overlay.ts'
 import { type WiredNode, Wires } from './wires.ts'
 

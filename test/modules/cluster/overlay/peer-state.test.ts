@@ -10,7 +10,7 @@ import {
 } from '../../../../src/cluster/overlay/core/options.ts'
 import { makeDelta, PeerState, type Source, sourceIdOf } from '../../../../src/cluster/overlay/core/peer-state.ts'
 import type { Entry } from '../../../../src/cluster/overlay/core/versioned-map.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { seeds } from '../../../simulation/simulator/seeds.ts'
 import { bytes, text } from './sim-overlay.ts'
 

@@ -1,7 +1,7 @@
 import type { OverlayOptions, Write } from '../../../../src/cluster/overlay/core/index.ts'
 import { Overlay } from '../../../../src/cluster/overlay/index.ts'
 import type { Metadata } from '../../../../src/cluster/underlay/index.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { SimCluster, type SimClusterOptions, type SimHost } from '../underlay/sim-cluster.ts'
 
 export interface SimOverlayOptions extends SimClusterOptions {

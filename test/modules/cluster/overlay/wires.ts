@@ -9,7 +9,7 @@ import {
 } from '../../../../src/cluster/overlay/core/index.ts'
 import type { Message } from '../../../../src/cluster/overlay/core/message.ts'
 import { decodePayload } from '../../../../src/cluster/overlay/core/wire.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { bytes } from './sim-overlay.ts'
 
 /**

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest'
 import { seededRandom } from '../../../../src/base/time/clock.ts'
 import { BroadcastQueue } from '../../../../src/cluster/underlay/core/broadcast-queue.ts'
 import { decodePacket, encodeHeader, joinPacket } from '../../../../src/cluster/underlay/core/wire.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 
 const header = encodeHeader({ clusterName: 'test', clusterId: '', sender: 'h1' as NodeId, generation: 1 })
 const host = (index: number) => `h${index}` as NodeId

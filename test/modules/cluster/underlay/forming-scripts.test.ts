@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import { describe } from 'vitest'
 import { ClusterBootstrap } from '../../../../src/cluster/underlay/core/bootstrap.ts'
 import type { Address, ClusterId } from '../../../../src/cluster/underlay/core/index.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { goldenScripts } from '../../../support/golden.ts'
 import { place, placeOf } from './text.ts'
 

@@ -13,7 +13,7 @@ import type {
 } from '../../../../src/cluster/underlay/core/index.ts'
 import type { TransportHandlers } from '../../../../src/cluster/underlay/shell/transport.ts'
 import { type GossipTransport, UnderlayLoop } from '../../../../src/cluster/underlay/underlay-loop.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import type { NetworkOptions } from '../../../simulation/simulator/network.ts'
 import { World } from '../../../simulation/simulator/world.ts'
 

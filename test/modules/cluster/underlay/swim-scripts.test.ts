@@ -13,7 +13,7 @@ import {
 } from '../../../../src/cluster/underlay/core/index.ts'
 import type { Message } from '../../../../src/cluster/underlay/core/message.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../../../../src/cluster/underlay/core/wire.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { goldenScripts } from '../../../support/golden.ts'
 import { place, placeOf, showRecord, Text } from './text.ts'
 

@@ -1,6 +1,6 @@
 import type { Address, MemberRecord, MemberState } from '../../../../src/cluster/underlay/core/index.ts'
 import type { Message } from '../../../../src/cluster/underlay/core/message.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { addressOf } from './sim-cluster.ts'
 
 /**

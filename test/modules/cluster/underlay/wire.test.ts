@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import type { Address, ClusterId, MemberRecord } from '../../../../src/cluster/underlay/core/index.ts'
 import { KNOWN_MAX, type Message, type Packet } from '../../../../src/cluster/underlay/core/message.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../../../../src/cluster/underlay/core/wire.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { expectFrozen } from '../../../support/formats.ts'
 import { hex, MESSAGES, record } from './messages.ts'
 

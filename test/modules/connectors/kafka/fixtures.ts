@@ -3,7 +3,7 @@ import { lastTimestamp } from '../../../../src/base/time/hlc.ts'
 import type { Connector, OutboundMessage } from '../../../../src/connectors/contract.ts'
 import { parseDefinition } from '../../../../src/connectors/definition.ts'
 import type { KafkaDefinition } from '../../../../src/connectors/kafka/definition.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../../../src/model/message.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../../../src/domain/message.ts'
 
 export const ACCEPTED_MS = Date.now() - 60_000
 

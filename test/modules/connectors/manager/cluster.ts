@@ -8,9 +8,9 @@ import {
   type ConnectorsOptions,
   createConnectors,
 } from '../../../../src/connectors/manager/index.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import type { MetaChange, MetaListener } from '../../../../src/kv/meta/index.ts'
 import { MetaState } from '../../../../src/kv/meta/state.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
 import { limitRefusal } from '../../kv/meta/limit-refusal.ts'
 
 /** Real managers around one in-memory copy of the cluster metadata, with fake queues, runners and time. */

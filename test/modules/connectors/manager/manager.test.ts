@@ -2,8 +2,8 @@ import { beforeEach, describe, expect, test } from 'vitest'
 import { CONNECTORS_MAX, parseDefinition } from '../../../../src/connectors/definition.ts'
 import { assignPartitions } from '../../../../src/connectors/manager/assignment.ts'
 import { backlogLimitsOf } from '../../../../src/connectors/options.ts'
-import { type NodeId, DEFAULT_TENANT as TENANT, type TenantId } from '../../../../src/model/ids.ts'
-import { NO_LIMIT } from '../../../../src/model/queue-limits.ts'
+import { type NodeId, DEFAULT_TENANT as TENANT, type TenantId } from '../../../../src/domain/ids.ts'
+import { NO_LIMIT } from '../../../../src/domain/queue-limits.ts'
 import { FakeCluster } from './cluster.ts'
 
 const HOOK = { type: 'http', url: 'http://127.0.0.1:1/a', headers: ['X-Key: hunter22'], out: [{ filter: 'a/#' }] }

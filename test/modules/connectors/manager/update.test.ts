@@ -3,7 +3,7 @@ import { MASK } from '../../../../src/base/text/redaction.ts'
 import type { Gate } from '../../../../src/cluster/feature-gates.ts'
 import { parseDefinition } from '../../../../src/connectors/definition.ts'
 import { parseFormerRules, redactRules } from '../../../../src/connectors/manager/former-rules.ts'
-import { DEFAULT_TENANT as TENANT } from '../../../../src/model/ids.ts'
+import { DEFAULT_TENANT as TENANT } from '../../../../src/domain/ids.ts'
 import { FakeCluster } from './cluster.ts'
 
 const HOOK = { type: 'http', url: 'http://127.0.0.1:1/a', out: [{ filter: 'a/#' }] }

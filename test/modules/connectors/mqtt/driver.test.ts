@@ -13,8 +13,8 @@ import type { Connector, InboundMessage, OutboundMessage } from '../../../../src
 import { parseDefinition } from '../../../../src/connectors/definition.ts'
 import type { MqttDefinition } from '../../../../src/connectors/mqtt/definition.ts'
 import { mqttDriver } from '../../../../src/connectors/mqtt/driver.ts'
-import { DEFAULT_TENANT } from '../../../../src/model/ids.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../../../src/model/message.ts'
+import { DEFAULT_TENANT } from '../../../../src/domain/ids.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../../../src/domain/message.ts'
 import {
   type Connack,
   decodeForwarded,

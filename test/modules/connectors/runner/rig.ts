@@ -14,8 +14,8 @@ import type {
   SendResult,
 } from '../../../../src/connectors/contract.ts'
 import { parseDefinition } from '../../../../src/connectors/definition.ts'
-import type { TenantId } from '../../../../src/model/ids.ts'
-import { type Message, NO_BYTES, NO_EXPIRY } from '../../../../src/model/message.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
+import { type Message, NO_BYTES, NO_EXPIRY } from '../../../../src/domain/message.ts'
 
 /** Lets all pending promise callbacks run. */
 export const settle = (): Promise<void> => setImmediate()

@@ -1,7 +1,7 @@
 import * as fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { parseTimeZone } from '../../../../src/base/time/time-zone.ts'
-import { parseRange } from '../../../../src/console/screens/streams/range.ts'
+import { parseRange } from '../../../../src/console/screens/stream/range.ts'
 import {
   defaultFields,
   findFields,

@@ -1,5 +1,5 @@
 import { BrokerError } from '../../../../src/base/errors.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import type {
   LinkKind,
   LinkState,

@@ -1,5 +1,6 @@
 /** Scripts of inputs and the effects that they cause, without a driver. */
 import { describe, expect, test } from 'vitest'
+import type { InboxId } from '../../../../src/domain/ids.ts'
 import type { FeedEntry, SessionHandle } from '../../../../src/inbox/contract.ts'
 import { Consumer } from '../../../../src/inbox/feed/core/consumer.ts'
 import type { Proposal } from '../../../../src/inbox/feed/core/effects.ts'
@@ -11,7 +12,6 @@ import { decodeEntry, encodeEntry } from '../../../../src/inbox/queue/store/queu
 import { groupInbox, inboxStart } from '../../../../src/inbox/store/schema.ts'
 import type { Response } from '../../../../src/inbox/store/tables.ts'
 import { ReadBudget } from '../../../../src/kv/flow/read-budget.ts'
-import type { InboxId } from '../../../../src/model/ids.ts'
 import { message, START_MS, TENANT } from '../harness.ts'
 
 const owner: SessionHandle = { tenant: TENANT, inbox: 'c' as InboxId, incarnation: 1, connection: '1' }

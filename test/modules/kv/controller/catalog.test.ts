@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { RangeCatalog } from '../../../../src/kv/controller/catalog.ts'
 import type { RangeDescriptor } from '../../../../src/kv/range/coprocessor.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
 import { World } from '../../../simulation/simulator/world.ts'
 
 const keyOf = (text: string) => (text === '' ? undefined : Buffer.from(text))

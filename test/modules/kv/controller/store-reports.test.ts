@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../../../src/base/time/clock.ts'
 import type { KeyEntry, KeyEvent, Keys } from '../../../../src/cluster/overlay/index.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import {
   decodeRangeReport,
   decodeStoreReport,
@@ -10,7 +11,6 @@ import {
 } from '../../../../src/kv/controller/store-report-codec.ts'
 import { StoreReports } from '../../../../src/kv/controller/store-reports.ts'
 import type { RangeDescriptor } from '../../../../src/kv/range/coprocessor.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
 import { World } from '../../../simulation/simulator/world.ts'
 
 const descriptor = (id: string, confVersion = 1): RangeDescriptor => ({

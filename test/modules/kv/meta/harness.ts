@@ -1,3 +1,4 @@
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { MemoryEngine } from '../../../../src/kv/engine/memory/engine.ts'
 import {
   checkCommand,
@@ -13,7 +14,6 @@ import { engineReader } from '../../../../src/kv/range/boundary.ts'
 import type { RangeDescriptor, Reader } from '../../../../src/kv/range/coprocessor.ts'
 import { decodeEntry, encodeEntry } from '../../../../src/kv/range/entry.ts'
 import { Range } from '../../../../src/kv/range/range.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
 
 export const START_MS = 1_000_000_000_000
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import { HybridClock } from '../../../../src/base/time/hlc.ts'
-import type { NodeId, TenantId } from '../../../../src/model/ids.ts'
+import type { NodeId, TenantId } from '../../../../src/domain/ids.ts'
 import { ClientRegistryDriver } from '../../../../src/mqtt/client-registry/index.ts'
 import { ReachableMembers } from '../../../../src/mqtt/client-registry/reachable-members.ts'
 import { bytesCodec, CHANNEL } from '../../../../src/rpc/index.ts'

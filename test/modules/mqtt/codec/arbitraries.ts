@@ -1,6 +1,6 @@
 import type { Arbitrary } from 'fast-check'
 import * as fc from 'fast-check'
-import type { QoS } from '../../../../src/model/message.ts'
+import type { QoS } from '../../../../src/domain/message.ts'
 import type {
   Ack,
   Auth,

@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest'
+import type { QoS } from '../../../../src/domain/message.ts'
 import type { FeedEntry } from '../../../../src/inbox/index.ts'
-import type { QoS } from '../../../../src/model/message.ts'
 import type { ExtendedAuthResult, Permissions } from '../../../../src/plugin/index.ts'
 import { messageOf } from '../session/values.ts'
 import { Harness } from './harness.ts'

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
-import { QueueFull } from '../../../../src/model/refusals.ts'
+import { QueueFull } from '../../../../src/domain/refusals.ts'
 import { encodePacket } from '../../../../src/mqtt/codec/index.ts'
 import { BACKPRESSURE_REASONS, type BackpressureReason } from '../../../../src/mqtt/connection/backpressure.ts'
 import { useThresholds } from '../../../simulation/reference/thresholds.ts'

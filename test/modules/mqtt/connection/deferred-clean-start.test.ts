@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
+import type { InboxId, TenantId } from '../../../../src/domain/ids.ts'
 import type { Inbox, InboxHead, InboxKey } from '../../../../src/inbox/index.ts'
-import type { InboxId, TenantId } from '../../../../src/model/ids.ts'
 import { DeferredCleanStarts } from '../../../../src/mqtt/lifecycle/deferred-clean-start.ts'
 import { START_MS, TestClock } from '../../inbox/harness.ts'
 

@@ -1,3 +1,6 @@
+import type { InboxId, TenantId } from '../../../../src/domain/ids.ts'
+import type { Message } from '../../../../src/domain/message.ts'
+import { topicMatches } from '../../../../src/domain/topic.ts'
 import type {
   Attached,
   AttachRequest,
@@ -17,9 +20,6 @@ import type {
   SessionHandle,
   StreamPosition,
 } from '../../../../src/inbox/index.ts'
-import type { InboxId, TenantId } from '../../../../src/model/ids.ts'
-import type { Message } from '../../../../src/model/message.ts'
-import { topicMatches } from '../../../../src/model/topic.ts'
 import type { Retain, RetainPage, RetainPageRequest, RetainSetOptions } from '../../../../src/retain/index.ts'
 import { UsageView } from '../../../../src/tenant/usage/usage-view.ts'
 

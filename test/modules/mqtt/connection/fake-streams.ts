@@ -1,5 +1,5 @@
-import type { Message } from '../../../../src/model/message.ts'
-import { topicMatches } from '../../../../src/model/topic.ts'
+import type { Message } from '../../../../src/domain/message.ts'
+import { topicMatches } from '../../../../src/domain/topic.ts'
 import type {
   ReaderOptions,
   Stream,

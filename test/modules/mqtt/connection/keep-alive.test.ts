@@ -2,7 +2,7 @@ import { expect, test, vi } from 'vitest'
 import { SlotList } from '../../../../src/base/collections/slot-list.ts'
 import { Scheduler } from '../../../../src/base/scheduling/scheduler.ts'
 import { Connection } from '../../../../src/mqtt/connection/connection.ts'
-import { ConnectionSweep, type SweepServices, type SweptClient } from '../../../../src/mqtt/lifecycle/keep-alive.ts'
+import { ConnectionSweep, type SweepDependencies, type SweptClient } from '../../../../src/mqtt/lifecycle/keep-alive.ts'
 import { SessionMemory } from '../../../../src/mqtt/lifecycle/session-memory.ts'
 import { TrafficCounters } from '../../../../src/mqtt/metrics/traffic-counters.ts'
 import { TenantQuotaUsage } from '../../../../src/tenant/quota/tenant-usage.ts'
@@ -32,7 +32,7 @@ function sweep(count: number, liveMs: number, between = (_add: () => void, _remo
   const removes = Array.from({ length: count }, () => connections.add(connection))
   const loop = new Loop()
   const clock = { monotonic: () => nowMs, after: () => () => {} }
-  const services = { clock, scheduler: new Scheduler({ clock, defer: loop.defer }) } as unknown as SweepServices
+  const services = { clock, scheduler: new Scheduler({ clock, defer: loop.defer }) } as unknown as SweepDependencies
   const told: number[] = []
   const memory = new SessionMemory()
   new ConnectionSweep(connections, services, memory).run(() =>

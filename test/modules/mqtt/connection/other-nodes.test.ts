@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import type { ClaimedConnection, ClusterClients } from '../../../../src/mqtt/client-registry/index.ts'
 import { encodePacket, type Publish } from '../../../../src/mqtt/codec/index.ts'
 import type { OtherNodes, Sent } from '../../../../src/mqtt/routing/clean/remote-route.ts'

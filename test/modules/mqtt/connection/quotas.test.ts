@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import type { TenantSettings } from '../../../../src/plugin/index.ts'
 import { type Client, Harness } from './harness.ts'
 

@@ -1,8 +1,8 @@
 /** The place of a SUBSCRIBE in its connection's output, and the bounds on the wait behind it. */
 import { expect, test, vi } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
-import { DEFAULT_TENANT } from '../../../../src/model/ids.ts'
-import { thresholds } from '../../../../src/model/thresholds.ts'
+import { DEFAULT_TENANT } from '../../../../src/domain/ids.ts'
+import { thresholds } from '../../../../src/domain/thresholds.ts'
 import type { Unsubscribe } from '../../../../src/mqtt/codec/index.ts'
 import {
   HOLD_MS_MAX,

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import { REASON } from '../../../../src/mqtt/codec/index.ts'
 import { identityOf, willOf } from '../session/values.ts'
 import { Harness } from './harness.ts'

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import { TenantTraffic } from '../../../../src/mqtt/index.ts'
 import { identityOf, messageOf } from '../session/values.ts'
 import { Harness } from './harness.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import { FlushQueue } from '../../../../src/mqtt/connection/flush-queue.ts'
 import { WriteBuffer } from '../../../../src/mqtt/connection/write-buffer.ts'
 import { LocalClients } from '../../../../src/mqtt/lifecycle/local-clients.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../../src/base/time/clock.ts'
-import type { Message, QoS } from '../../../../src/model/message.ts'
+import type { Message, QoS } from '../../../../src/domain/message.ts'
 import { BatchReader, readTopicBlock } from '../../../../src/mqtt/forward/batch-reader.ts'
 import { BatchWriter, topicBlock } from '../../../../src/mqtt/forward/batch-writer.ts'
 import { ByteCache } from '../../../../src/mqtt/forward/byte-cache.ts'

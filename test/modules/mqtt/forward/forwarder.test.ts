@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import type { QoS } from '../../../../src/model/message.ts'
+import type { QoS } from '../../../../src/domain/message.ts'
 import { encodePacket } from '../../../../src/mqtt/codec/index.ts'
 import { bytesCodec, CHANNEL } from '../../../../src/rpc/index.ts'
 import { seeds } from '../../../simulation/simulator/seeds.ts'

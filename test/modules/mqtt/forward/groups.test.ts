@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { QoS } from '../../../../src/model/message.ts'
+import type { QoS } from '../../../../src/domain/message.ts'
 import { seeds } from '../../../simulation/simulator/seeds.ts'
 import type { FakeSubscriber } from '../routing/fake-subscriber.ts'
 import { type DeliveryNode, Nodes, TENANT } from './nodes.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { Dist } from '../../../../src/dist/index.ts'
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import { BatchWriter, topicBlock } from '../../../../src/mqtt/forward/batch-writer.ts'
 import { Receiver } from '../../../../src/mqtt/forward/receiver.ts'
 import { LocalTable } from '../../../../src/mqtt/index.ts'

@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import { Client, credentials } from '@grpc/grpc-js'
 import { connect, type IClientOptions, type MqttClient } from 'mqtt'
 import { expect } from 'vitest'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import { type AuthPlugin, type Broker, type BrokerEvent, startBroker } from '../../../../src/index.ts'
-import type { TenantId } from '../../../../src/model/ids.ts'
 import { until } from '../../../support/wait.ts'
 
 /** The only tenant that receives the `$SYS` topics. */

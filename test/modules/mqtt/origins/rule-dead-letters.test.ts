@@ -1,7 +1,7 @@
 /** What becomes of the input of a rule that fails, on a real broker. */
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest'
 import type { Result } from '../../../../src/api-client/client.ts'
-import { SpaceCeilings } from '../../../../src/model/space-ceiling.ts'
+import { SpaceCeilings } from '../../../../src/domain/space-ceiling.ts'
 import type { ConnectFields } from '../../../clients/conformance/wire.ts'
 import { rawConnect } from '../../../support/raw-connect.ts'
 import { until } from '../../../support/wait.ts'

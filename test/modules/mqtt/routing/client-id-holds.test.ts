@@ -1,6 +1,6 @@
 import { beforeEach, expect, test, vi } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import {
   CLIENT_ID_HOLDS,
   ClientIdHolds,

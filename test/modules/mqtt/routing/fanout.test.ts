@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { type Random, seededRandom } from '../../../../src/base/time/clock.ts'
 import type { Dist, SubscriptionOptions, TopicEntry } from '../../../../src/dist/index.ts'
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import { withoutNoLocal } from '../../../../src/mqtt/routing/clean/local-targets.ts'
 import type { LocalTarget } from '../../../../src/mqtt/routing/clean/subscriber.ts'
 import { toTarget } from '../../../../src/mqtt/routing/clean/subscriber.ts'

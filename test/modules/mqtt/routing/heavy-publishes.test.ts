@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { Scheduler } from '../../../../src/base/scheduling/scheduler.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import { WriteWindow } from '../../../../src/kv/flow/write-window.ts'
-import type { TenantId } from '../../../../src/model/ids.ts'
 import { PublishCompletion } from '../../../../src/mqtt/routing/publish-completion.ts'
 import { LIGHT_WRITES_MAX, SURPLUS_LIMIT } from '../../../../src/mqtt/routing/waiting/heavy-publishes.ts'
 import { TenantBackpressure } from '../../../../src/mqtt/routing/waiting/tenant-backpressure.ts'

@@ -1,7 +1,7 @@
 import { deepStrictEqual, strictEqual } from 'node:assert/strict'
 import mqttPacket from 'mqtt-packet'
 import { describe, expect, test } from 'vitest'
-import type { QoS } from '../../../../src/model/message.ts'
+import type { QoS } from '../../../../src/domain/message.ts'
 import {
   FRAME_READY,
   FrameReader,

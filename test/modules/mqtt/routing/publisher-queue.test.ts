@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import { Broadcast } from '../../../../src/mqtt/routing/broadcast/broadcast.ts'
 import { CallQueues } from '../../../../src/mqtt/routing/waiting/call-queues.ts'
 import { type Entry, PublisherQueue } from '../../../../src/mqtt/routing/waiting/publisher-queue.ts'

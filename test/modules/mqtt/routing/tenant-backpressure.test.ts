@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import { TenantBackpressure } from '../../../../src/mqtt/routing/waiting/tenant-backpressure.ts'
 
 const [a, b] = ['a', 'b'] as [TenantId, TenantId]

@@ -2,7 +2,7 @@ import { ok } from 'node:assert/strict'
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../../../src/base/time/clock.ts'
 import type { TopicEntry } from '../../../../src/dist/index.ts'
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import { equalBytes, TopicCache } from '../../../../src/mqtt/routing/lookup/topic-cache.ts'
 import { seeds } from '../../../simulation/simulator/seeds.ts'
 

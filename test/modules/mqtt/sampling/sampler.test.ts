@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../../../src/base/time/clock.ts'
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import type { MessageTap } from '../../../../src/mqtt/routing/dispatcher.ts'
 import { Publication } from '../../../../src/mqtt/routing/publication.ts'
 import { LEVELS_MAX } from '../../../../src/mqtt/sampling/live-tree.ts'

@@ -3,7 +3,7 @@ import { Client, credentials, Metadata, type ServiceError, status } from '@grpc/
 import { loadSync, type ServiceDefinition } from '@grpc/proto-loader'
 import mqtt, { type IClientOptions, type IPublishPacket, type MqttClient } from 'mqtt'
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import type { TracePage } from '../../../../src/services/diagnostics/traces.ts'
+import type { TracePage } from '../../../../src/features/diagnostics/traces.ts'
 import { startBroker, type TestBroker } from '../../../support/broker.ts'
 import { repeatIfAllowed } from '../../../support/repeat.ts'
 import { until } from '../../../support/wait.ts'

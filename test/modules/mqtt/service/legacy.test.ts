@@ -1,6 +1,6 @@
 import { describe, expect, test, vi } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
-import type { NodeId, TenantId } from '../../../../src/model/ids.ts'
+import type { NodeId, TenantId } from '../../../../src/domain/ids.ts'
 import {
   MQTT_SERVICE,
   MqttServiceClient,
@@ -10,7 +10,7 @@ import {
 } from '../../../../src/mqtt/index.ts'
 import { fromMessageJson, type MessageInput } from '../../../../src/mqtt/message-json.ts'
 import type { Message } from '../../../../src/rpc/generated/message.ts'
-import { localAdminCluster } from '../../services/clients/local-cluster.ts'
+import { localAdminCluster } from '../../features/clients/local-cluster.ts'
 
 const tenant = 'acme' as TenantId
 const client = 'c'

@@ -1,7 +1,7 @@
 import { ok } from 'node:assert/strict'
 import { describe, test } from 'vitest'
 import { type Random, seededRandom } from '../../../../src/base/time/clock.ts'
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import type { ProtocolVersion } from '../../../../src/mqtt/codec/index.ts'
 import type { Effect, Input } from '../../../../src/mqtt/session/effects.ts'
 import { Session } from '../../../../src/mqtt/session/session.ts'

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import type { InboxId, TenantId } from '../../../../src/model/ids.ts'
+import type { InboxId, TenantId } from '../../../../src/domain/ids.ts'
 import type { Connect, Packet, ProtocolVersion, Subscribe } from '../../../../src/mqtt/codec/index.ts'
 import type { Effect, FilterRequest } from '../../../../src/mqtt/session/effects.ts'
 import { Session } from '../../../../src/mqtt/session/session.ts'

@@ -1,5 +1,5 @@
-import type { TenantId } from '../../../../src/model/ids.ts'
-import type { Message } from '../../../../src/model/message.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
+import type { Message } from '../../../../src/domain/message.ts'
 import type { Connect, Subscription, Will } from '../../../../src/mqtt/codec/index.ts'
 import type { Identity, TenantSettings } from '../../../../src/plugin/index.ts'
 import { defaultSettings } from '../../../../src/tenant/index.ts'

@@ -7,7 +7,8 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import * as atomicFile from '../../../../src/base/io/atomic-file.ts'
 import { systemClock } from '../../../../src/base/time/clock.ts'
 import type { Member } from '../../../../src/cluster/member-list.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
+import { createAuthority, issueDevice, issueServer, renew } from '../../../../src/features/certificates/pki/issue.ts'
 import { CertificateReloader } from '../../../../src/mqtt/listener/certificate-reloader.ts'
 import { loadCredentials } from '../../../../src/mqtt/listener/certificates.ts'
 import { ClockWitnesses } from '../../../../src/node/certificates/clock-witnesses.ts'
@@ -17,7 +18,6 @@ import { CertificateMonitor } from '../../../../src/node/certificates/monitor.ts
 import type { OutgoingTls } from '../../../../src/node/certificates/outgoing.ts'
 import { CertificateRenewer, type RenewerParts } from '../../../../src/node/certificates/renewer.ts'
 import { CertificateSigner } from '../../../../src/node/certificates/signer.ts'
-import { createAuthority, issueDevice, issueServer, renew } from '../../../../src/services/certificates/pki/issue.ts'
 import { recordingLogger, temporaryFolder } from '../../plugin/helpers.ts'
 
 const DAY_MS = 86_400_000

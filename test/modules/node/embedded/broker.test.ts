@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectAsync } from 'mqtt'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { DEFAULT_TENANT } from '../../../../src/domain/ids.ts'
 import {
   type AuthPlugin,
   type Broker,
@@ -10,7 +11,6 @@ import {
   type ReceivedMessage,
   startBroker,
 } from '../../../../src/index.ts'
-import { DEFAULT_TENANT } from '../../../../src/model/ids.ts'
 import { until } from '../../../support/wait.ts'
 
 async function started(config?: BrokerConfig): Promise<Broker> {

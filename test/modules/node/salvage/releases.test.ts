@@ -4,18 +4,18 @@ import { createReadStream, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { DurableMarker } from '../../../../src/kv/engine/disk/durable-marker.ts'
-import { MemoryEngine } from '../../../../src/kv/engine/memory/engine.ts'
-import { Scratch } from '../../../../src/kv/engine/salvage/scratch.ts'
-import { Findings } from '../../../../src/node/salvage/findings.ts'
-import { salvageStore } from '../../../../src/node/salvage/salvage.ts'
-import { backupFormat } from '../../../../src/services/backup/all-stages.ts'
+import { backupFormat } from '../../../../src/features/backup/all-stages.ts'
 import {
   type BackupRecord,
   type BackupSource,
   verifyBackup,
   writeBackup,
-} from '../../../../src/services/backup/format/index.ts'
+} from '../../../../src/features/backup/format/index.ts'
+import { DurableMarker } from '../../../../src/kv/engine/disk/durable-marker.ts'
+import { MemoryEngine } from '../../../../src/kv/engine/memory/engine.ts'
+import { Scratch } from '../../../../src/kv/engine/salvage/scratch.ts'
+import { Findings } from '../../../../src/node/salvage/findings.ts'
+import { salvageStore } from '../../../../src/node/salvage/salvage.ts'
 import { archiveOf, backupOf, ENGINES } from '../../../compat/data-directory.ts'
 import { isFirst, RELEASES, type Release } from '../../../compat/release.ts'
 import { filesIn, flip, randomFault, seeds, withChange } from './faults.ts'

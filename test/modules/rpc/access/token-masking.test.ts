@@ -2,12 +2,12 @@ import { expect, test } from 'vitest'
 import { generateSecret } from '../../../../src/auth/generated-secret.ts'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import { systemClock } from '../../../../src/base/time/clock.ts'
+import { DEFAULT_TENANT } from '../../../../src/domain/ids.ts'
 import { EventBus } from '../../../../src/events/index.ts'
-import { DEFAULT_TENANT } from '../../../../src/model/ids.ts'
+import { entryOf } from '../../../../src/features/audit/entries.ts'
+import { Trace } from '../../../../src/features/diagnostics/trace.ts'
 import { ANONYMOUS } from '../../../../src/rpc/access/api-access.ts'
 import { hasToken, maskSecrets, maskTokens } from '../../../../src/rpc/access/token-masking.ts'
-import { entryOf } from '../../../../src/services/audit/entries.ts'
-import { Trace } from '../../../../src/services/diagnostics/trace.ts'
 
 const STORED = `fmq_${'Ab-_'.repeat(13)}`
 const jwt = (header: string) => `${Buffer.from(header).toString('base64url')}.eyJzdWIiOiJ4In0.c2lnbmF0dXJl`

@@ -6,7 +6,7 @@ import { connect as connectTls, createServer as createTlsServer } from 'node:tls
 import { afterAll, describe, expect, onTestFinished, test } from 'vitest'
 import { systemClock, systemRandom } from '../../../../src/base/time/clock.ts'
 import type { Member } from '../../../../src/cluster/member-list.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { DIST_PROTO, type DistRpc } from '../../../../src/rpc/generated/dist.ts'
 import { preSharedKeyOf, secretClientTls } from '../../../../src/rpc/grpc/credentials.ts'
 import { type ProbeOptions, probeRpc } from '../../../../src/rpc/grpc/probe.ts'

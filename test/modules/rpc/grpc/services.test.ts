@@ -9,7 +9,7 @@ import { BrokerError, ERRORS, type ErrorCode } from '../../../../src/base/errors
 import { silentLogger } from '../../../../src/base/logging.ts'
 import { systemClock, systemRandom } from '../../../../src/base/time/clock.ts'
 import type { Member } from '../../../../src/cluster/member-list.ts'
-import type { NodeId, TenantId } from '../../../../src/model/ids.ts'
+import type { NodeId, TenantId } from '../../../../src/domain/ids.ts'
 import type { ApiToken, ProviderTokens } from '../../../../src/rpc/access/api-access.ts'
 import {
   DIST_PROTO,

@@ -9,7 +9,7 @@ import { loadSync } from '@grpc/proto-loader'
 import { afterEach, expect, test } from 'vitest'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import { systemClock, systemRandom } from '../../../../src/base/time/clock.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { type Rpc, startRpc } from '../../../../src/rpc/index.ts'
 import { until } from '../../../support/wait.ts'
 

@@ -1,6 +1,6 @@
 import { Buffer } from 'node:buffer'
 import { describe, expect, test } from 'vitest'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { Acceptor } from '../../../../src/rpc/link/core/acceptor.ts'
 import type { Authenticator } from '../../../../src/rpc/link/core/handshake.ts'
 import { transcript } from '../../../../src/rpc/link/core/handshake.ts'

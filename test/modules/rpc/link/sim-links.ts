@@ -1,6 +1,6 @@
 import { Buffer } from 'node:buffer'
 import { createHmac } from 'node:crypto'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { type AcceptedSession, Acceptor } from '../../../../src/rpc/link/core/acceptor.ts'
 import type { OutFrame } from '../../../../src/rpc/link/core/flow.ts'
 import type { Authenticator } from '../../../../src/rpc/link/core/handshake.ts'

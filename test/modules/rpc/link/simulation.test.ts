@@ -1,6 +1,6 @@
 import { Buffer } from 'node:buffer'
 import { describe, expect, test } from 'vitest'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { FRAME_HEADER_BYTES } from '../../../../src/rpc/link/core/packet.ts'
 import { seeds } from '../../../simulation/simulator/seeds.ts'
 import { World } from '../../../simulation/simulator/world.ts'

@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest'
 import { type Logger, silentLogger } from '../../../../src/base/logging.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import type { LinkKind, LinkState } from '../../../../src/rpc/contract.ts'
 import { LINK_OPTIONS } from '../../../../src/rpc/link/core/index.ts'
 import { LinkedPeers } from '../../../../src/rpc/peers/peers.ts'

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import type { Logger } from '../../../../src/base/logging.ts'
 import { ClusterClock } from '../../../../src/cluster/time/cluster-clock.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { LINK_OPTIONS } from '../../../../src/rpc/link/core/index.ts'
 import { LinkedPeers } from '../../../../src/rpc/peers/peers.ts'
 import { Wires } from '../../../simulation/simulator/wires.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { systemClock } from '../../../../src/base/time/clock.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { LINK_DOWN_WARN_MS, LinkLog } from '../../../../src/rpc/peers/link-log.ts'
 import { memberNameLogger } from '../../../../src/telemetry/member-name-logger.ts'
 

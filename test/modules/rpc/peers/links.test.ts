@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, test } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { LINK_OPTIONS } from '../../../../src/rpc/link/core/index.ts'
 import { FRAME_HEADER_BYTES } from '../../../../src/rpc/link/core/packet.ts'
 import { until, WAIT_MS_MAX } from '../../../support/wait.ts'

@@ -1,7 +1,7 @@
 import { Buffer } from 'node:buffer'
 import { expect, test } from 'vitest'
 import { silentLogger } from '../../../../src/base/logging.ts'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import { LINK_OPTIONS } from '../../../../src/rpc/link/core/index.ts'
 import { LinkedPeers } from '../../../../src/rpc/peers/peers.ts'
 import { seeds } from '../../../simulation/simulator/seeds.ts'

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest'
-import type { NodeId } from '../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../src/domain/ids.ts'
 import type { ServiceInstance } from '../../../../src/rpc/registry/contract.ts'
 import { EVERY_TENANT, ServiceDirectory } from '../../../../src/rpc/registry/directory.ts'
 import { rendezvous } from '../../../../src/rpc/registry/rendezvous.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { BrokerError } from '../../../../src/base/errors.ts'
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import { AppendQueue } from '../../../../src/stream/catalog/append-queue.ts'
 import type { StreamStore } from '../../../../src/stream/contract.ts'
 import { messageOf } from '../store/harness.ts'

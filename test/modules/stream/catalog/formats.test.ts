@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import type { NodeId, TenantId } from '../../../../src/model/ids.ts'
-import { parseStreamInbox, streamInbox } from '../../../../src/model/stream-inbox.ts'
+import type { NodeId, TenantId } from '../../../../src/domain/ids.ts'
+import { parseStreamInbox, streamInbox } from '../../../../src/domain/stream-inbox.ts'
 import { type CatalogRecord, decodeRecord, encodeRecord } from '../../../../src/stream/catalog/records.ts'
 import { parseStreamDefinition } from '../../../../src/stream/definition.ts'
 

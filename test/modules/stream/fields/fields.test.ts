@@ -3,7 +3,7 @@ import { parse } from 'csv-parse/sync'
 import * as fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseSource } from '../../../../src/connectors/postgres/sources.ts'
-import { ExactJson } from '../../../../src/model/payload/exact-json.ts'
+import { ExactJson } from '../../../../src/domain/payload/exact-json.ts'
 import { decodeForwarded, encodeForwarded } from '../../../../src/mqtt/codec/index.ts'
 import { FieldsCsv } from '../../../../src/stream/fields/csv.ts'
 import {

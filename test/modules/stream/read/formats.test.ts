@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import { TAIL_CHANNEL } from '../../../../src/stream/read/long-poll.ts'
 import { expectFrozen, frozen, onChannel } from '../../../support/formats.ts'
 

@@ -1,8 +1,8 @@
 import { BrokerError } from '../../../../src/base/errors.ts'
-import { partitionOf } from '../../../../src/model/connector-inbox.ts'
-import type { TenantId } from '../../../../src/model/ids.ts'
-import { NO_BYTES, NO_EXPIRY } from '../../../../src/model/message.ts'
-import { topicMatches } from '../../../../src/model/topic.ts'
+import { partitionOf } from '../../../../src/domain/connector-inbox.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
+import { NO_BYTES, NO_EXPIRY } from '../../../../src/domain/message.ts'
+import { topicMatches } from '../../../../src/domain/topic.ts'
 import type { PartitionPage, PartitionRead, Stream, StreamRecord, StreamRef } from '../../../../src/stream/contract.ts'
 import type { World } from '../../../simulation/simulator/world.ts'
 

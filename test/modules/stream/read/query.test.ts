@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { topicMatches } from '../../../../src/model/topic.ts'
+import { topicMatches } from '../../../../src/domain/topic.ts'
 import type { Stream, StreamRecord } from '../../../../src/stream/contract.ts'
 import { queryStream, type StreamQuery } from '../../../../src/stream/query.ts'
 import { seeds } from '../../../simulation/simulator/seeds.ts'

@@ -1,4 +1,4 @@
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import { decodeBlock, decodePage, encodeBlock, packMessage } from '../../../../src/stream/store/block.ts'
 import { decodeCommands, encodeCommands, type StreamCommand } from '../../../../src/stream/store/codec.ts'
 import type { Results, StreamQuery } from '../../../../src/stream/store/queries.ts'

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { seededRandom } from '../../../../src/base/time/clock.ts'
-import { topicMatches } from '../../../../src/model/topic.ts'
+import { topicMatches } from '../../../../src/domain/topic.ts'
 import type { StreamRecord } from '../../../../src/stream/contract.ts'
 import { segmentMsMax } from '../../../../src/stream/store/retention.ts'
 import { partitionName, segmentKey } from '../../../../src/stream/store/schema.ts'

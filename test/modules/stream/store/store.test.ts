@@ -1,5 +1,5 @@
 import { describe, expect, test, vi } from 'vitest'
-import { LagMeter } from '../../../../src/services/streams/lag.ts'
+import { LagMeter } from '../../../../src/features/stream/lag.ts'
 import type { StreamRecord } from '../../../../src/stream/contract.ts'
 import { queryStream } from '../../../../src/stream/query.ts'
 import { offsetsBetween } from '../../../../src/stream/span.ts'

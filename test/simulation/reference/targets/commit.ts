@@ -1,8 +1,8 @@
 /** The simulated cluster of another commit, for the clients and the checker of this one. */
-import { existsSync } from 'node:fs'
+import { existsSync, globSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
-import { THRESHOLD_DEFAULTS, type ThresholdName } from '../../../../src/model/thresholds.ts'
+import { THRESHOLD_DEFAULTS, type ThresholdName } from '../../../../src/domain/thresholds.ts'
 import { bundle, sourcesOf } from '../../../compat/sources.ts'
 import { drawShape } from '../generate.ts'
 import type { Venue } from './venue.ts'
@@ -18,7 +18,8 @@ export async function commitVenue(source: string): Promise<Venue> {
   if (!existsSync(join(root, ENTRY)))
     throw new Error(`"${source}" has no ${ENTRY}. The first release with it is 0.8.0.`)
   const { SIMULATED } = load(await bundle(join(root, ENTRY))) as { SIMULATED: Venue }
-  const known = (load(join(root, 'src/model/thresholds.ts')) as { THRESHOLD_DEFAULTS: object }).THRESHOLD_DEFAULTS
+  const [table] = globSync('src/*/thresholds.ts', { cwd: root })
+  const known = (load(join(root, table!)) as { THRESHOLD_DEFAULTS: object }).THRESHOLD_DEFAULTS
   return {
     ...SIMULATED,
     // Each build keeps its own defaults, and a seed lowers only the thresholds that both have.

@@ -77,6 +77,6 @@ export interface Shape {
   diskMs: number
   /** The longest time that a simulated client's packet travels. A near client can overtake what nodes send each other. */
   clientMs: number
-  /** The values that differ from the defaults in `src/model/thresholds.ts`. */
+  /** The values that differ from the defaults in `src/domain/thresholds.ts`. */
   thresholds: Record<string, number>
 }

@@ -1,4 +1,4 @@
-import { THRESHOLD_DEFAULTS } from '../../../../src/model/thresholds.ts'
+import { THRESHOLD_DEFAULTS } from '../../../../src/domain/thresholds.ts'
 import type { Scope } from '../generate.ts'
 import type { History } from '../model/history.ts'
 import type { Conditions } from '../runner.ts'

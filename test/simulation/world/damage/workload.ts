@@ -1,4 +1,4 @@
-import type { TenantId } from '../../../../src/model/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import { queryStream } from '../../../../src/stream/query.ts'
 import { Violation } from '../history.ts'
 import type { Machine } from '../node.ts'

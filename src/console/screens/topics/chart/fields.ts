@@ -1,8 +1,8 @@
 /** Finds the numeric fields of payloads, and names them as the API does. */
-import { parseFieldPath } from '../../../../model/field-path.ts'
-import { converted, PayloadFields } from '../../../../model/payload/fields.ts'
-import { tryReadJson, unframed } from '../../../../model/payload/json.ts'
-import { mayBeId, stateOf } from '../../../../model/payload/numbers.ts'
+import { parseFieldPath } from '../../../../domain/field-path.ts'
+import { converted, PayloadFields } from '../../../../domain/payload/fields.ts'
+import { tryReadJson, unframed } from '../../../../domain/payload/json.ts'
+import { mayBeId, stateOf } from '../../../../domain/payload/numbers.ts'
 
 /** The name of the whole payload, as for a bare number. */
 export const WHOLE_PAYLOAD = 'payload'

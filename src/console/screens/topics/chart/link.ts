@@ -1,6 +1,6 @@
 /** The part of a chart's state that is in its link, besides the time range. */
 import { topicProblem } from '../../../name-problems.ts'
-import { type LinkQuery, PRESETS, type Preset, type TimeRange } from '../../streams/range.ts'
+import { type LinkQuery, PRESETS, type Preset, type TimeRange } from '../../stream/range.ts'
 import { splitFields } from './fields.ts'
 import type { Span } from './intervals.ts'
 

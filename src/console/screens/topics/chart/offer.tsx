@@ -2,7 +2,7 @@ import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { can } from '../../../api/index.ts'
 import { Button, Notice } from '../../../ui/index.ts'
-import { CreateDialog } from '../../streams/editor.tsx'
+import { CreateDialog } from '../../stream/editor.tsx'
 
 /** Shows that no stream records a topic, and lets an administrator create one that starts with `proposal`. */
 export function StreamOffer({

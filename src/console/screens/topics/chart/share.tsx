@@ -5,7 +5,7 @@ import { download } from '../../../api/index.ts'
 import { formatBytes, plural } from '../../../format.ts'
 import { formatZoned } from '../../../time-zone.ts'
 import { Button, Dialog, Notice, Select, Text, TextField, toast } from '../../../ui/index.ts'
-import type { Stream } from '../../streams/common.tsx'
+import type { Stream } from '../../stream/common.tsx'
 import { messagesIn, type Snapshot } from './snapshot.ts'
 
 /** The browser collects a download before it saves the file, so that a file is either complete or absent. */

@@ -3,7 +3,7 @@
  * ones, and only the stream knows those that have nothing but history.
  */
 import { call, readStream } from '../../../api/index.ts'
-import type { Stream } from '../../streams/common.tsx'
+import type { Stream } from '../../stream/common.tsx'
 import { isWanted, searchedLevels, withLevel } from './siblings.ts'
 
 /** Limits what one source adds, so that a level with many siblings does not hide those of the others. */

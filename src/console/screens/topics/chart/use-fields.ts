@@ -1,9 +1,9 @@
 /** Discovers a topic's numeric fields in its live and stored messages. */
 import { useMemo, useRef } from 'preact/hooks'
 import { call, type Resource, useLoad } from '../../../api/index.ts'
-import type { Stream } from '../../streams/common.tsx'
-import { loadNewest } from '../../streams/messages.tsx'
-import type { TimeRange } from '../../streams/range.ts'
+import type { Stream } from '../../stream/common.tsx'
+import { loadNewest } from '../../stream/messages.tsx'
+import type { TimeRange } from '../../stream/range.ts'
 import type { Message } from '../message.ts'
 import { findFields } from './fields.ts'
 

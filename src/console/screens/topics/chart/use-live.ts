@@ -1,7 +1,7 @@
 /** The rows of a chart whose topic no stream records. They come from the messages that the page has seen. */
 import { useMemo } from 'preact/hooks'
 import { useNow } from '../../../ui/index.ts'
-import type { TimeRange } from '../../streams/range.ts'
+import type { TimeRange } from '../../stream/range.ts'
 import type { Message } from '../message.ts'
 import { chooseInterval } from './intervals.ts'
 import { aggregate, aggregateSteps, type Snapshot } from './snapshot.ts'

@@ -1,8 +1,8 @@
 /** Loads a chart's rows from a stream, and keeps them current by querying the tail often and the whole range rarely. */
 import { useRef, useState } from 'preact/hooks'
 import { type Resource, readStream, useLoad } from '../../../api/index.ts'
-import type { Stream } from '../../streams/common.tsx'
-import { presetMs, type TimeRange } from '../../streams/range.ts'
+import type { Stream } from '../../stream/common.tsx'
+import { presetMs, type TimeRange } from '../../stream/range.ts'
 import { chooseInterval } from './intervals.ts'
 import { type Row, SETTLE_MS, type Snapshot, tailStart, withTail } from './snapshot.ts'
 

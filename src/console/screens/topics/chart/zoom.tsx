@@ -2,7 +2,7 @@
 import type { VNode } from 'preact'
 import { navigate, route } from '../../../router.ts'
 import { Button } from '../../../ui/index.ts'
-import type { TimeRange } from '../../streams/range.ts'
+import type { TimeRange } from '../../stream/range.ts'
 import { moved, type Span, scaled } from './intervals.ts'
 import { unzoomQuery, ZOOM_MS_MIN, zoomQuery } from './link.ts'
 

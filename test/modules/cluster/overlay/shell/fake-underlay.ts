@@ -6,7 +6,7 @@ import type {
   UnderlayNotice,
   UnderlayPort,
 } from '../../../../../src/cluster/underlay/index.ts'
-import type { NodeId } from '../../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../../src/domain/ids.ts'
 
 /** An underlay whose membership the test controls. Payloads are passed directly to the other fakes. */
 export class FakeUnderlay implements UnderlayPort {

@@ -5,7 +5,7 @@ import type { UnderlayNotice } from '../../../../../src/cluster/underlay/contrac
 import type { Address, ClusterId, UnderlayMember } from '../../../../../src/cluster/underlay/core/index.ts'
 import { MembershipLog } from '../../../../../src/cluster/underlay/shell/event-log.ts'
 import { LagMeter } from '../../../../../src/cluster/underlay/shell/lag-meter.ts'
-import type { NodeId } from '../../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../../src/domain/ids.ts'
 import { World } from '../../../../simulation/simulator/world.ts'
 
 const view = (change: Partial<UnderlayMember> = {}): UnderlayMember => ({

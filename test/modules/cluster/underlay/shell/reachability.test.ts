@@ -3,7 +3,7 @@ import { expect, test } from 'vitest'
 import type { Address, ClusterIdentity, UnderlayMember } from '../../../../../src/cluster/underlay/core/index.ts'
 import type { GossipProbe } from '../../../../../src/cluster/underlay/shell/probe.ts'
 import { Reachability } from '../../../../../src/cluster/underlay/shell/reachability.ts'
-import type { NodeId } from '../../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../../src/domain/ids.ts'
 import { ManualClock, recordingLogger } from '../../../plugin/helpers.ts'
 
 const [NAT, LAN, VPN, LOOPBACK] = ['10.0.2.15:7946', '192.168.56.10:7946', '[fd00::10]:7946', '127.0.0.1:7946']

@@ -6,7 +6,7 @@ import type { MetricSink } from '../../../../../src/base/metrics.ts'
 import { systemClock, systemRandom } from '../../../../../src/base/time/clock.ts'
 import type { UnderlayDriverOptions, UnderlayNotice } from '../../../../../src/cluster/underlay/index.ts'
 import { UnderlayDriver } from '../../../../../src/cluster/underlay/index.ts'
-import type { NodeId } from '../../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../../src/domain/ids.ts'
 import { freePorts } from '../../../../support/free-ports.ts'
 
 /** Underlays on real loopback sockets, each with its own directory. */

@@ -5,7 +5,7 @@ import { describe, expect, test } from 'vitest'
 import type { Address } from '../../../../../src/cluster/underlay/core/index.ts'
 import type { Hello, Packet } from '../../../../../src/cluster/underlay/core/message.ts'
 import { decodePacket, encodeHeader, encodeMessage, joinPacket } from '../../../../../src/cluster/underlay/core/wire.ts'
-import type { NodeId } from '../../../../../src/model/ids.ts'
+import type { NodeId } from '../../../../../src/domain/ids.ts'
 import { until } from '../../../../support/wait.ts'
 import { at, RealCluster, using } from './real-cluster.ts'
 

@@ -1,0 +1,58 @@
+import type { NodeParts } from '../../../node/wiring/parts.ts'
+import { collectNodeStats, type NodeStats, sumOf } from '../../../telemetry/node-stats.ts'
+import type { Drain } from '../../maintenance/drain.ts'
+import type { LogLevels } from '../../maintenance/log-levels.ts'
+import type { Rebalance } from '../../maintenance/rebalance.ts'
+import { createMaintenance } from '../../maintenance/wiring.ts'
+import type { RangeAdminServices } from '../../ranges/routes.ts'
+import { localShares } from '../../tenant/full-quotas.ts'
+import { QuotaAdmin } from '../../tenant/quota-admin.ts'
+import { serveLegacyNodes } from './legacy.ts'
+import { NodeServer, type NodeServerParts } from './server.ts'
+import { NODE_SERVICE } from './service.ts'
+import type { NodeStatus } from './status.ts'
+
+export interface NodeServiceParts extends NodeParts {
+  rangeAdmin: RangeAdminServices
+  rebalance: Rebalance
+  status(): NodeStatus
+}
+
+/** Serves the `Node` gRPC service. Returns the state that it shares with the HTTP API. */
+export function serveNodeService(parts: NodeServiceParts): {
+  drain: Drain
+  logLevels: LogLevels
+  statistics(): NodeStats
+} {
+  const { config, cluster, services, plugins, rebalance, status, clock } = parts
+  const { collector, rangeAdmin, names } = parts.rangeAdmin
+  const { quotas, settings, events } = plugins
+  const { traffic, retain } = services.parts
+  const { nodes } = cluster
+  const { logLevels, drain } = createMaintenance(parts, (node) => rebalance.redirectTargetsFor(node))
+  const startedMs = clock.monotonic()
+  const statistics = () => {
+    const own = collectNodeStats({ traffic, stored: services.stored, events }, (clock.monotonic() - startedMs) / 1_000)
+    return sumOf([own, ...(parts.workers?.reports.map((report) => report.statistics) ?? [])])
+  }
+  const retained = () => retain.tenants(new Set(parts.ranges.led('retain').map(({ id }) => id)))
+  const server: NodeServerParts = {
+    nodes,
+    names,
+    status,
+    collector,
+    rangeAdmin,
+    drain,
+    logLevels,
+    rebalance,
+    quotas: new QuotaAdmin({ nodes, quotas, settings, retain }),
+    storedShares: () => localShares({ quotas, settings, retained }),
+    statistics: () => ({
+      ...statistics(),
+      publishes: config.mqtt.sys.enabled && !parts.ranges.isEvicted(),
+    }),
+  }
+  cluster.services.serve(NODE_SERVICE, new NodeServer(server))
+  serveLegacyNodes(cluster.control, server)
+  return { drain, logLevels, statistics }
+}
