@@ -9,7 +9,7 @@ import { availableParallelism } from 'node:os'
 const CHECKS = [
   'tsc -p bench/tsconfig.json --noEmit --singleThreaded',
   'knip',
-  'tsc -p test/tsconfig.console.json --singleThreaded',
+  'node test/suite/check-console.ts',
   'tsc -p deploy/tsconfig.json --singleThreaded',
   'biome check --error-on-warnings .',
 ]
