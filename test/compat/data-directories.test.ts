@@ -14,13 +14,13 @@ import { builtMain } from '../support/build.ts'
 import { killNodes, type NodeProcess } from '../support/node-process.ts'
 import { until } from '../support/wait.ts'
 import { BACKLOG, CONNECTOR, PASSWORD } from './administration.ts'
+import { clockSetTo, extractArchive } from './archive.ts'
 import { Client, type ConnectOptions } from './client.ts'
 import {
   archiveOf,
   BACKUP_ENGINE,
   BINARY,
   backupOf,
-  clockSetTo,
   ENGINES,
   FAN_OUT,
   GROUPS,
@@ -63,14 +63,15 @@ async function received(messages: IPublishPacket[], payload: string): Promise<vo
   )
 }
 
-const FIXTURES = RELEASES.toReversed().flatMap((release) => [
+/** The latest release, and then the others from the oldest. */
+const FIXTURES = [RELEASES.at(-1)!, ...RELEASES.slice(0, -1)].flatMap((release) => [
   ...ENGINES.map((engine) => [`${engine} data directory`, release, engine] as const),
   ...(isFirst(release) ? [] : [['backup', release, BACKUP_ENGINE] as const]),
 ])
 const SALVAGED = ['salvaged data directory', '68417114', 'lmdb'] as const
 const OVERWRITING = ENGINES.map((engine) => [`copied-over ${engine} data directory`, '68417114', engine] as const)
-/** CI opens those of the latest release. */
-const CASES = fewerInCi([...FIXTURES, SALVAGED, ...OVERWRITING], ENGINES.length + 1)
+/** CI opens the directories of the latest and the oldest release, and the latest backup. */
+const CASES = fewerInCi([...FIXTURES, SALVAGED, ...OVERWRITING], 2 * ENGINES.length + 1)
 
 describe.each(CASES)('the %s of release %s', (kind, release, engine) => {
   const isSalvaged = kind === SALVAGED[0]
@@ -89,7 +90,7 @@ describe.each(CASES)('the %s of release %s', (kind, release, engine) => {
       await trial.stop()
       execFileSync('tar', ['-xzf', archiveOf(release, engine), '--no-same-owner', '--overwrite', '-C', data])
     } else if (!isBackup) {
-      execFileSync('tar', ['-xzf', archiveOf(release, engine), '--no-same-owner', '-C', data])
+      extractArchive(archiveOf(release, engine), data)
       await current.output(['check', data])
     }
     node = await current.start(data)
@@ -104,7 +105,7 @@ describe.each(CASES)('the %s of release %s', (kind, release, engine) => {
 
   async function salvage(): Promise<string> {
     const old = mkdtempSync(join(data, 'old-'))
-    execFileSync('tar', ['-xzf', archiveOf(release, engine), '--no-same-owner', '-C', old])
+    extractArchive(archiveOf(release, engine), old)
     await current.output(['salvage', old, `${old}.backup`])
     return `${old}.backup`
   }
@@ -423,7 +424,7 @@ test.for(CASES.filter(([, release]) => hasHosting(release)))(
       await killNodes()
       rmSync(data, { recursive: true, force: true })
     })
-    if (kind !== 'backup') execFileSync('tar', ['-xzf', archiveOf(release, engine), '--no-same-owner', '-C', data])
+    if (kind !== 'backup') extractArchive(archiveOf(release, engine), data)
     const env = clockSetTo(Date.UTC(2020, 0, 2))
     const node = await current.start(data, [`${CONFIGURED.key}=${CONFIGURED.value}`], { env })
     await node.ready()

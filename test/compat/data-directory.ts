@@ -1,10 +1,10 @@
 /** The content of the data directories and backups in `released/`, and the code that makes a release write them. */
-import { execFileSync } from 'node:child_process'
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { rmSync, writeFileSync } from 'node:fs'
+import { dirname } from 'node:path'
 import type { NodeProcess } from '../support/node-process.ts'
 import { until } from '../support/wait.ts'
 import { type Command, writeAdministration } from './administration.ts'
+import { ANONYMOUS, writeArchive } from './archive.ts'
 import { Client, type ConnectOptions, NEVER } from './client.ts'
 import { writeDepot } from './depot.ts'
 import { CONFIGURED, writeCustomers, writeRevocation } from './hosting.ts'
@@ -53,23 +53,6 @@ export const UNRELEASED = 7
 export const HISTORY = { payloads: numbered('reading-', 6), read: 3 }
 const CENTURY_SECONDS = 100 * 365 * 86_400
 
-/** Returns the environment of a process whose clock shows `timeMs` now. */
-export function clockSetTo(timeMs: number): { NODE_OPTIONS: string } {
-  const script = `const now = Date.now; Date.now = () => now() - ${Date.now() - timeMs}`
-  return { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(script)}` }
-}
-
-/**
- * The release writes with its clock set back to 2020. So the data is in the past on every machine, and anything in it
- * that could expire fails the test from the first day.
- */
-const OLD_CLOCK = clockSetTo(Date.UTC(2020, 0))
-/** RocksDB writes the host name into its table files, so the release runs under a made-up one. */
-const ANONYMOUS = {
-  prefix: ['unshare', '--user', '--map-root-user', '--uts', 'sh', '-c', 'hostname fixture && exec "$@"', 'sh'],
-  env: OLD_CLOCK,
-}
-
 /** The first run ends with a clean stop and the second with SIGKILL, so the data is in both tables and the log. */
 export async function recordDataDirectory(
   name: Release,
@@ -104,16 +87,7 @@ export async function recordDataDirectory(
     await flockmq(['backup', backupOf(name)])
   }
   await second.kill()
-
-  // The pid file holds the boot id of the machine, and LMDB's lock file is shared memory.
-  for (const file of ['flockmq.pid', 'store/lmdb/lock.mdb']) rmSync(join(data, file), { force: true })
-  for (const entry of readdirSync(data, { recursive: true, withFileTypes: true })) {
-    const content = entry.isFile() ? readFileSync(join(entry.parentPath, entry.name)) : Buffer.alloc(0)
-    const path = [dirname(data), release.root].find((each) => content.includes(each))
-    if (path !== undefined) throw new Error(`${entry.name} contains the local path ${path}`)
-  }
-  const neutral = ['--owner=0', '--group=0', '--numeric-owner', '--sort=name', '--mtime=2020-01-01']
-  execFileSync('tar', [...neutral, '-czf', archiveOf(name, engine), '-C', data, '.'])
+  writeArchive(archiveOf(name, engine), data, [dirname(data), release.root])
 }
 
 async function writeSessions(node: NodeProcess, flockmq: Command): Promise<void> {

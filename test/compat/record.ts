@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command, Option } from 'commander'
 import { killNodes } from '../support/node-process.ts'
+import { CLOSED_GATES_RELEASES, recordClosedGates } from './clusters/closed-gates.ts'
 import { connectorKeys, recordConfigValues, schemaKeys } from './config-keys.ts'
 import { ENGINES, recordDataDirectory } from './data-directory.ts'
 import { type Facts, writeRecordedFacts } from './facts.ts'
@@ -56,7 +57,9 @@ async function recordInterface(name: Release, release: Installation, scratch: st
 const values = new Command('npm run compat:record --')
   .addOption(new Option('--release <commit>', 'the release to record').choices(RELEASES).makeOptionMandatory())
   .option('--from <dir>', 'use the build of that release in this directory (default: build it from git)')
-  .addOption(new Option('--only <part>', 'record only this part').choices(['data', 'interface', 'inputs']))
+  .addOption(
+    new Option('--only <part>', 'record only this part').choices(['data', 'closed-gates', 'interface', 'inputs']),
+  )
   .parse()
   .opts<{ release: Release; from?: string; only?: string }>()
 const scratch = mkdtempSync(join(tmpdir(), 'flockmq-record-'))
@@ -69,6 +72,8 @@ try {
     if (includes('interface')) await recordInterface(values.release, release, scratch)
     for (const engine of includes('data') ? ENGINES : [])
       await recordDataDirectory(values.release, release, { engine, data: join(scratch, engine) })
+    if (includes('closed-gates') && values.release === CLOSED_GATES_RELEASES.upgraded)
+      await recordClosedGates(obtainRelease(CLOSED_GATES_RELEASES.old, undefined, scratch, { types: false }), release)
   }
 } finally {
   await killNodes()
