@@ -29,9 +29,13 @@ export const LAYERS: readonly string[] = [
   'telemetry',
   'api',
   'config',
+  'process',
+  'data-dir',
+  'runtime',
+  'api-client',
+  'command',
   'features',
   'node',
-  'api-client',
   'loadgen',
   'cli',
 ]
@@ -55,6 +59,7 @@ const SHARED_WITH_CONSOLE = [
 const STORES = ['dist', 'inbox', 'retain', 'delayed', 'stream']
 
 const DESCRIPTOR = /^src\/features\/[^/]+\/index\.ts$/
+const WIRING = /^src\/features\/(operations|.+\/wiring)\.ts$/
 /** What only a running node needs: the routes with their schemas and admin classes, the wirings and the descriptors. */
 const OF_SERVER =
   /^(@sinclair\/typebox|src\/api\/(define-route|schema)|src\/api-client\/contract|src\/features\/(index|operations|[^/]+\/index|.+[/-](routes|schemas|wiring|admin|all-stages))\.ts)/
@@ -174,6 +179,14 @@ function checkInternals(path: string, text: string): string[] {
   return uses.map((use) => `${path}: uses a Node.js internal (${use}) outside of ${INTERNALS_HOME}`)
 }
 
+/** The code that runs only in a command. */
+const COMMANDS = ['src/cli/', 'src/command/', 'src/features/*/cli/']
+
+function isIn(path: string, starts: readonly string[]): boolean {
+  const anyFeature = path.replace(/^src\/features\/[^/]+/, 'src/features/*')
+  return starts.some((start) => path.startsWith(start) || anyFeature.startsWith(start))
+}
+
 /** The code that reads only the system's files, or those that FlockMQ wrote or installed itself. */
 const OWN_FILES = [
   'src/api/console.ts',
@@ -183,11 +196,11 @@ const OWN_FILES = [
   'src/kv/engine/',
   'src/loadgen/proc.ts',
   'src/loadgen/fleet/resources.ts',
-  'src/node/busy-time.ts',
-  'src/node/cgroup.ts',
-  'src/node/data-dir/',
-  'src/node/fd-limit.ts',
-  'src/node/version.ts',
+  'src/process/busy-time.ts',
+  'src/process/cgroup.ts',
+  'src/data-dir/',
+  'src/process/fd-limit.ts',
+  'src/process/version.ts',
 ]
 
 /** The code that opens a path itself: to write it, to read it in parts for a command, or for everyone else. */
@@ -197,11 +210,11 @@ const OPENS_FILES = [
   'src/auth/users-edit.ts',
   'src/base/io/bounded-read.ts',
   'src/base/io/sync-directory.ts',
-  'src/cli/',
+  ...COMMANDS,
 ]
 /** The code whose reads may wait for a pipe, because it runs in a command, at the start, or within `withoutStalling`. */
 const READS_SYNCHRONOUSLY: readonly [RegExp, readonly string[]][] = [
-  [/\breadBoundedFileSync\b/, ['src/base/io/bounded-read.ts', 'src/cli/']],
+  [/\breadBoundedFileSync\b/, ['src/base/io/bounded-read.ts', ...COMMANDS]],
   [
     /\b(readStartupFileSync|readTextFileSync)\b/,
     [
@@ -209,15 +222,14 @@ const READS_SYNCHRONOUSLY: readonly [RegExp, readonly string[]][] = [
       'src/base/io/text-file.ts',
       'src/base/net/system-cas.ts',
       'src/config/',
-      'src/cli/',
+      ...COMMANDS,
     ],
   ],
 ]
 
 /** Every other file or stream is read through `base/io/bounded-read.ts`, so that it has limits on size and time. */
 function checkWholeReads(path: string, text: string): string[] {
-  const isIn = (starts: readonly string[]): boolean => starts.some((start) => placeOf(path).startsWith(start))
-  if (isIn(OWN_FILES)) return []
+  if (isIn(path, OWN_FILES)) return []
   const code = stripComments(text, false)
   const problems: string[] = []
   if (/\breadFile(Sync)?\b[^}]*\} from '(node:)?fs|'node:stream\/consumers'/.test(code)) {
@@ -225,10 +237,10 @@ function checkWholeReads(path: string, text: string): string[] {
   }
   const byName = /\b((open|copyFile|cp)(Sync)?|openAsBlob|(create)?ReadStream|promises)\b[^{}]*\} from '(node:)?fs/
   const wholeModule = /(\w from |\()'(node:)?fs(\/promises)?'/
-  if (wholeModule.test(code) || (byName.test(code) && !isIn(OPENS_FILES))) {
+  if (wholeModule.test(code) || (byName.test(code) && !isIn(path, OPENS_FILES))) {
     problems.push(`${path}: may open a named pipe or device; use base/io/bounded-read.ts`)
   }
-  if (READS_SYNCHRONOUSLY.some(([reader, allowed]) => reader.test(code) && !isIn(allowed))) {
+  if (READS_SYNCHRONOUSLY.some(([reader, allowed]) => reader.test(code) && !isIn(path, allowed))) {
     problems.push(`${path}: may stall a running node on a pipe; use readBoundedFile or readRegularFile`)
   }
   return problems
@@ -242,7 +254,7 @@ export function checkImports(path: string, text: string): string[] {
     const target = resolvePath(path, specifier)
     if (!/\.tsx?$/.test(specifier)) problems.push(`${path}: imports "${specifier}" without .ts`)
     if (!target.startsWith('src/')) problems.push(`${path}: imports ${target}, which is outside of src`)
-    else problems.push(...checkDirection(path, target))
+    else problems.push(...checkDirection(path, target), ...checkSeparation(path, target))
   }
   return [...problems, ...checkLoaded(path, text)]
 }
@@ -255,7 +267,7 @@ function checkLoaded(path: string, text: string): string[] {
     if (SHARED_WITH_CONSOLE.includes(path) && !SHARED_WITH_CONSOLE.includes(target)) {
       return [`${path}: is shared with the console, and may import only types from ${target}`]
     }
-    const isServer = ['api', 'features', 'node'].includes(folderOf(path))
+    const isServer = ['api', 'features', 'node'].includes(folderOf(path)) && !isIn(path, COMMANDS)
     // A command that needs the features loads them with `import()`, so that the other commands start without them.
     const isLazy = target.startsWith('src/features/') && code.includes(`import('${specifier}')`)
     return OF_SERVER.test(target) && !isLazy && !isServer ? [`${path}: may import only types from ${target}`] : []
@@ -299,14 +311,25 @@ function checkDirection(path: string, target: string): string[] {
   if (toRank < 0) return [`${path}: imports ${target}, a folder that is not in the layer table`]
   if (from !== '' && LAYERS.indexOf(from) < 0) return [`${path}: is in a folder that is not in the layer table`]
   if (from !== '' && toRank > LAYERS.indexOf(from)) return [`${path}: imports ${target}, which is above ${from}`]
-  if (
-    STORES.includes(to) &&
-    target !== `src/${to}/index.ts` &&
-    !new RegExp(`^src/features/${to}s?/`).test(placeOf(path))
-  ) {
+  if (STORES.includes(to) && target !== `src/${to}/index.ts` && !path.startsWith(`src/features/${to}/`)) {
     return [`${path}: imports ${target}; ${to} is reached only through src/${to}/index.ts`]
   }
   return []
+}
+
+/** Keeps the commands out of a node's code, and a feature's wiring out of the code that it builds. */
+function checkSeparation(path: string, target: string): string[] {
+  if (folderOf(path) !== 'features' && folderOf(path) !== 'node') return []
+  const isCommand = isIn(path, COMMANDS)
+  if (!isCommand && isIn(target, [...COMMANDS, 'src/api-client/'])) {
+    return [`${path}: imports ${target}, which is only for commands`]
+  }
+  if (!isCommand && !WIRING.test(path)) {
+    return WIRING.test(target) && folderOf(path) !== 'node' ? [`${path}: imports ${target}, which builds it`] : []
+  }
+  const store = folderOf(target)
+  const isInternal = STORES.includes(store) && target !== `src/${store}/index.ts`
+  return isInternal ? [`${path}: imports ${target}; it reaches ${store} only through src/${store}/index.ts`] : []
 }
 
 /**
@@ -365,9 +388,10 @@ export function checkPurity(path: string, text: string): string[] {
   return problems
 }
 
-/** Only the composition root may read the environment. Lower layers receive their configuration as arguments. */
+/** Only commands and the code that builds a node may read the environment. The rest receives its configuration as arguments. */
 export function checkEnvironment(path: string, text: string): string[] {
-  if (/^src\/(main\.ts|node\/|cli\/)/.test(placeOf(path))) return []
+  if (isIn(path, ['src/main.ts', 'src/node/', 'src/process/', 'src/runtime/hidden-addresses.ts', ...COMMANDS]))
+    return []
   return /\bprocess\s*\.\s*env\b/.test(stripComments(text, true)) ? [`${path}: reads process.env`] : []
 }
 
@@ -467,15 +491,9 @@ export function importsOf(text: string): string[] {
   return [...code.matchAll(pattern)].map((match) => match[2]!)
 }
 
-/** A feature's wiring is on the layer of `node`, and its commands are on that of `cli`. They follow those folders' rules. */
-function placeOf(path: string): string {
-  if (/^src\/features\/[^/]+\/cli\//.test(path)) return path.replace('features', 'cli')
-  return /^src\/features\/(operations|.+\/wiring)\.ts$/.test(path) ? path.replace('features', 'node') : path
-}
-
 /** Returns the top-level folder under src/, or '' for a file directly in src/. */
 function folderOf(path: string): string {
-  const parts = placeOf(path).split('/')
+  const parts = path.split('/')
   return parts.length > 2 ? parts[1]! : ''
 }
 

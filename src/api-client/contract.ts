@@ -1,8 +1,12 @@
 /** The types of every operation, derived from the routes. Clients import only types from here, and so load no server code. */
 
 import type { ParamsIn } from '../api/define-route.ts'
-import type { Route } from '../features/operations.ts'
 
+/** `features/operations.ts` adds `route`, the union of all routes, by declaration merging. */
+// biome-ignore lint/suspicious/noEmptyInterface: only an interface can be merged
+export interface Registered {}
+
+type Route = Registered['route']
 type TypesByName = { [Types in NonNullable<Route['types']> as Types['name']]: Types }
 type TypesOf<Name extends Operation> = TypesByName[Name]
 

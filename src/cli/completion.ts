@@ -1,4 +1,4 @@
-import type { AnyCommand, Option } from './commander.ts'
+import type { AnyCommand, Option } from '../command/commander.ts'
 
 export const SHELLS = ['bash', 'zsh', 'fish'] as const
 export type Shell = (typeof SHELLS)[number]

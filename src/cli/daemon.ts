@@ -1,12 +1,12 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
 import { join } from 'node:path'
-import { LOG_FILE, prepareDataDirectory } from '../node/data-dir/data-dir.ts'
-import { dataDirectoryError } from '../node/data-dir/errors.ts'
-import { findHolder, inUse } from '../node/data-dir/lock.ts'
-import { CommandError, EXIT } from './exit.ts'
-import { type ConfigFlags, loadFlags } from './load-config.ts'
-import { type Failure, printFailure } from './report-error.ts'
+import { CommandError, EXIT } from '../command/exit.ts'
+import { type ConfigFlags, loadFlags } from '../command/load-config.ts'
+import { type Failure, printFailure } from '../command/report-error.ts'
+import { LOG_FILE, prepareDataDirectory } from '../data-dir/data-dir.ts'
+import { dataDirectoryError } from '../data-dir/errors.ts'
+import { findHolder, inUse } from '../data-dir/lock.ts'
 
 /** The start-up result that the background process sends to its parent over IPC. */
 export type DaemonMessage = { type: 'ready'; pid: number; warnings?: string[] } | ({ type: 'failed' } & Failure)

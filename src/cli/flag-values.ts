@@ -1,8 +1,8 @@
 import type { OptionUnit } from '../base/options/option.ts'
 import { findChoice } from '../base/options/option-value.ts'
 import { findAmbiguity, parseQuantity, quantityExamples } from '../base/options/quantity.ts'
+import { type AnyCommand, type Argument, InvalidArgumentError, type Option } from '../command/commander.ts'
 import { expandHome, UnresolvedReference } from '../config/references.ts'
-import { type AnyCommand, type Argument, InvalidArgumentError, type Option } from './commander.ts'
 
 const PATH_PLACEHOLDERS = new Set(['file', 'folder', 'directory', 'path'])
 const UNITS = new Map<string, OptionUnit>([

@@ -1,5 +1,5 @@
-import type { AnyCommand } from './commander.ts'
-import { usageError } from './exit.ts'
+import type { AnyCommand } from '../command/commander.ts'
+import { usageError } from '../command/exit.ts'
 
 /**
  * Keeps `-h HOST` and `-V VERSION`, which other MQTT clients take, from printing a text and reporting success. Returns

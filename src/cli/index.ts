@@ -1,9 +1,9 @@
-import { CommanderError } from './commander.ts'
+import { CommanderError } from '../command/commander.ts'
+import { EXIT, exitAfterOutput } from '../command/exit.ts'
+import { describeFailure, printFailure } from '../command/report-error.ts'
 import { notifyParent } from './daemon.ts'
-import { EXIT, exitAfterOutput } from './exit.ts'
 import { resolveHelpFlags } from './help-flags.ts'
 import { createProgram } from './program.ts'
-import { describeFailure, printFailure } from './report-error.ts'
 import { refuseUnknownCommand } from './unknown-command.ts'
 
 export { EXIT, exitAfterOutput }

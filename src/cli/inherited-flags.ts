@@ -1,4 +1,4 @@
-import type { Command } from './commander.ts'
+import type { Command } from '../command/commander.ts'
 
 /**
  * Gives a subcommand the flags of its parents before it runs. A parent parses every flag that it declares, even after

@@ -1,17 +1,17 @@
+import { type Command, type Finish, Option } from '../command/commander.ts'
+import { collect, examples, integerBetween, withConfig } from '../command/common-options.ts'
+import { topCommand } from '../command/top-commands.ts'
 import { BENCH_SCENARIOS, declareBench } from './bench/declaration.ts'
 import { isOfSuite } from './bench/open-suite.ts'
-import { type Command, type Finish, Option } from './commander.ts'
 import { addCheck } from './commands/check.ts'
 import { addRecover } from './commands/recover.ts'
 import { start } from './commands/start.ts'
 import { addStopAndStatus } from './commands/stop-status.ts'
-import { collect, examples, integerBetween, withConfig } from './common-options.ts'
 import { startDaemon } from './daemon.ts'
 import { declareInit } from './init/declaration.ts'
 import { declareInvite } from './invite/declaration.ts'
 import { addLocalCluster } from './local-cluster/command.ts'
 import { instanceSettings, NODES_MAX } from './local-cluster/plan.ts'
-import { topCommand } from './top-commands.ts'
 
 /** Adds the commands that set up, run or repair a node, and `bench`. The larger ones are imported only when they run. */
 export function addNodeCommands(program: Command, finish: Finish): void {

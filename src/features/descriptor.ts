@@ -10,6 +10,7 @@ import type { Clock, Random } from '../base/time/clock.ts'
 import type { Gate } from '../cluster/feature-gates.ts'
 import type { NodeNames } from '../cluster/node-names.ts'
 import type { Config, LoadedConfig } from '../config/index.ts'
+import type { UsageSpool } from '../data-dir/usage-file.ts'
 import type { DistService } from '../dist/index.ts'
 import type { SpaceCeilings } from '../domain/space-ceiling.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
@@ -124,8 +125,7 @@ export interface FeatureContext {
 
 export interface UsageOptions {
   flushSeconds: number
-  /** Keeps the usage that a stop could not store, for the next start. */
-  spool?: { read(): string | null; write(text: string): void; remove(): void } | undefined
+  spool?: UsageSpool | undefined
 }
 
 /** The replicated storage, as a service uses it. */

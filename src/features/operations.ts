@@ -2,8 +2,6 @@
 
 import type { ApiRoute } from '../api/index.ts'
 import { MqttServiceClient } from '../mqtt/index.ts'
-import { startInbox } from '../node/wiring/data-services.ts'
-import type { NodeParts, ServingParts } from '../node/wiring/parts.ts'
 import { wireAudit } from './audit/wiring.ts'
 import { wireBackup, wireRestore } from './backup/wiring.ts'
 import { wireBans } from './bans/wiring.ts'
@@ -14,10 +12,12 @@ import { wireConnectors } from './connectors/wiring.ts'
 import { startDiagnostics, wireDiagnostics } from './diagnostics/wiring.ts'
 import { wireDoctor } from './doctor/wiring.ts'
 import { wireEvents } from './events/wiring.ts'
+import { startInbox } from './inbox/wiring.ts'
 import type { Intersection, ServiceRoute } from './index.ts'
 import { wireMaintenance, wireRebalance } from './maintenance/wiring.ts'
 import { ApiPublisher } from './messages/publisher.ts'
 import { wireMessages, wireRequests } from './messages/wiring.ts'
+import type { NodeParts, ServingParts } from './node-parts.ts'
 import { wireOverview } from './overview/wiring.ts'
 import { wireQueues } from './queues/wiring.ts'
 import { wireRanges } from './ranges/wiring.ts'
@@ -61,7 +61,12 @@ const WIRINGS = [
 ] as const
 
 type Wiring = (typeof WIRINGS)[number]
-export type Route = ReturnType<Wiring>[number]
+
+declare module '../api-client/contract.ts' {
+  interface Registered {
+    route: ReturnType<Wiring>[number]
+  }
+}
 
 /** Each wiring names the parts of a node that it needs. */
 type Needed = Intersection<Parameters<Wiring>[0]>

@@ -7,43 +7,58 @@ import { hasMatchingRole } from '../cluster/roles.ts'
 import type { ClusterClock } from '../cluster/time/cluster-clock.ts'
 import type { Config } from '../config/index.ts'
 import { type NodeAudit, openAudit } from '../features/audit/wiring.ts'
+import { NodeClient } from '../features/cluster/node-service/client.ts'
+import { legacyNodeAdapter } from '../features/cluster/node-service/legacy.ts'
+import type { Services } from '../features/data-plane.ts'
+import { hasStoredData } from '../features/has-data.ts'
 import { createDeparture, evictWhenSlow } from '../features/maintenance/wiring.ts'
+import {
+  connectionsOf,
+  hasOverload,
+  memoryRefusalOf,
+  type NodeParts,
+  type StorageParts,
+} from '../features/node-parts.ts'
 import { type NodeSpace, startSpace } from '../features/space/wiring.ts'
-import { followRecords } from '../features/tenant/records.ts'
 import { openTraffic } from '../features/traffic/wiring.ts'
 import { withFormerDefault } from '../features/users/default-role.ts'
 import { type MqttParts, MqttServer } from '../mqtt/index.ts'
 import type { Listener } from '../mqtt/listener/contract.ts'
+import type { ServingContext } from '../process/context.ts'
+import { connectionsBeside } from '../process/fd-limit.ts'
+import { ClusterNode } from '../runtime/cluster-node.ts'
+import { HiddenAddresses } from '../runtime/hidden-addresses.ts'
+import type { Plugins } from '../runtime/plugins.ts'
+import type { DiskPort, MachinePorts } from '../runtime/ports.ts'
+import { RangeNode } from '../runtime/range-node.ts'
+import { followRecords } from '../runtime/settings/tenant-records.ts'
+import { followSplitPoints } from '../runtime/split-points.ts'
+import type { Stops } from '../runtime/stops.ts'
+import type { WorkerPool } from '../runtime/workers/pool.ts'
 import type { LeveledLogger } from '../telemetry/logging.ts'
 import { memberNameLogger } from '../telemetry/member-name-logger.ts'
 import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
 import { brokerAccess } from './broker-access.ts'
-import { ClusterNode } from './cluster-node.ts'
-import type { ServingContext } from './contract.ts'
-import { connectionsBeside } from './fd-limit.ts'
-import { hasStoredData } from './has-data.ts'
-import { HiddenAddresses } from './hidden-addresses.ts'
+import type { StatusPort } from './contract.ts'
+import type { RangeLayer } from './data-plane.ts'
+import { startServices } from './data-plane.ts'
 import { mqttOptions } from './options.ts'
-import type { Plugins } from './plugins.ts'
-import type { DiskPort, MachinePorts, StatusPort } from './ports.ts'
-import { RangeNode } from './range-node.ts'
-import { type Services, startServices } from './services.ts'
-import { StoredSettings } from './settings/stored-settings.ts'
-import { followSplitPoints } from './split-points.ts'
-import type { Stops } from './stops.ts'
+import { StoredSettings } from './stored-settings.ts'
 import { assertTimeouts } from './timeouts.ts'
 import { type NodeAdmin, startAdmin } from './wiring/admin.ts'
 import { followClaim } from './wiring/claim.ts'
 import { applyConfiguration, type FollowedConfiguration } from './wiring/configuration.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
 import { followRegistry } from './wiring/members.ts'
-import { connectionsOf, hasOverload, memoryRefusalOf, type NodeParts, type StorageParts } from './wiring/parts.ts'
-import { mqttMetadata } from './wiring/settings.ts'
+import { mqttMetadata } from './wiring/mqtt-metadata.ts'
 import { startVerifiers } from './wiring/verifiers.ts'
 import type { NodeWorkers } from './wiring/workers.ts'
-import type { WorkerPool } from './workers/pool.ts'
 
 export interface NodePorts extends MachinePorts {
+  resources: MachinePorts['resources'] & {
+    /** Wraps the ranges that the services use, to account for their work. */
+    meter?(ranges: RangeLayer): RangeLayer
+  }
   disk: WatchedDisk
   workers(parts: StorageParts): NodeWorkers
 }
@@ -80,6 +95,7 @@ export class BrokerNode implements NodeParts {
   /** The rate-limited logger for events that clients can cause at will, such as failed TLS handshakes. */
   readonly clientsLog: Logger
   readonly cluster: ClusterNode
+  readonly nodeClient: NodeClient
   readonly ranges: RangeNode
   readonly storedSettings: StoredSettings
   readonly bans: BanList
@@ -125,6 +141,7 @@ export class BrokerNode implements NodeParts {
     this.log = context.log
     this.clientsLog = rateLimitedLogger(memberNameLogger(this.log, cluster.nameOf), clock)
     this.cluster = cluster
+    this.nodeClient = new NodeClient(cluster.services, legacyNodeAdapter(cluster.control))
     stops.push(() => cluster.stop(budget.msFor('links')))
 
     this.ranges = this.#openRanges()

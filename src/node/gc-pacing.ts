@@ -10,7 +10,7 @@
  *   costs a marking step, and RocksDB returns a buffer for every key and value.
  */
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
-import { memoryBytes } from './memory-limits.ts'
+import { memoryBytes } from '../process/memory-limits.ts'
 
 /** With less memory the heap is small, and slower marking would keep garbage for which there is no room. */
 const MEMORY_BYTES_MIN = 2 * 1024 ** 3

@@ -1,16 +1,17 @@
 import { type Clock, systemClock } from '../base/time/clock.ts'
 import type { Config } from '../config/index.ts'
+import { AuthenticationFile } from '../data-dir/authentication-file.ts'
+import { claimStore } from '../data-dir/store-identity.ts'
+import { nodePathOf } from '../data-dir/worker-directories.ts'
 import { renewalsDirectory } from '../mqtt/listener/stored-renewals.ts'
-import type { NodeRun, RunningNode, ServingContext } from './contract.ts'
-import { AuthenticationFile } from './data-dir/authentication-file.ts'
-import { maskConfiguredSecrets } from './options.ts'
-import { loadPlugins, type PluginSources } from './plugins.ts'
+import type { ServingContext } from '../process/context.ts'
+import { maskConfiguredSecrets } from '../runtime/api-tokens.ts'
+import { loadPlugins, type PluginSources } from '../runtime/plugins.ts'
+import { shutdownBudget } from '../runtime/shutdown-budget.ts'
+import { type Stops, stopInReverse } from '../runtime/stops.ts'
+import type { NodeRun, RunningNode, StartContext } from './contract.ts'
 import { openStore } from './repair/open-store.ts'
-import { claimStore } from './repair/store-identity.ts'
 import { NodeSupervisor } from './repair/supervisor.ts'
-import { shutdownBudget } from './shutdown-budget.ts'
-import { type Stops, stopInReverse } from './stops.ts'
-import { nodePathOf } from './workers/directories.ts'
 
 /**
  * Starts a node, which repairs its data directory if that is or becomes damaged.
@@ -18,7 +19,7 @@ import { nodePathOf } from './workers/directories.ts'
  */
 export async function startNode(
   config: Config,
-  context: ServingContext,
+  context: StartContext,
   objects?: ReadonlyMap<string, unknown>,
 ): Promise<RunningNode> {
   await claimStore(config.store, context)
@@ -62,7 +63,9 @@ async function startModules(
     const [served, { serveNode }] = await Promise.all([opening, import('./node.ts')])
     stops.push(() => served.close())
     if (loaded !== undefined) {
-      await authentication.consultStore(loaded, async () => (await import('./has-data.ts')).hasFirstUser(served.engine))
+      await authentication.consultStore(loaded, async () =>
+        (await import('../features/has-data.ts')).hasFirstUser(served.engine),
+      )
       authentication.require(loaded)
     }
     const run = await serveNode({ config, context, plugins, served, stops, budget, repair, restarts: supervisor })

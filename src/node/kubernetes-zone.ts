@@ -13,7 +13,7 @@ import type { Logger } from '../base/logging.ts'
 import { isTag } from '../cluster/tags.ts'
 import type { LoadedConfig } from '../config/index.ts'
 import type { Environment } from '../config/references.ts'
-import type { ConfigSource } from './contract.ts'
+import type { ConfigSource } from '../process/context.ts'
 
 /** The file in the data directory with the zone that was last found. */
 const ZONE_FILE = 'zone'

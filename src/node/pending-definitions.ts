@@ -4,6 +4,7 @@ import type { PendingDefinition, ServiceConfiguration } from '../features/descri
 import type { MetaAccess } from '../kv/controller/meta-settings.ts'
 import { isKeptClosed } from '../kv/meta/index.ts'
 import type { Barrier, Barriers } from '../mqtt/index.ts'
+import type { DefinitionBarriers } from '../runtime/workers/messages.ts'
 
 /** The time that a start or a reload waits for its definitions to take effect, which needs a quorum. */
 export const CONFIGURED_MS_MAX = 5_000
@@ -11,13 +12,6 @@ const CHECK_MS = 50
 /** The interval between checks once every pending definition has its barrier. */
 const RECHECK_MS = 500
 const SOURCE = 'configuration'
-
-/** The barriers for a node's pending definitions, as its main process has determined them. */
-export interface DefinitionBarriers {
-  barriers: readonly Barrier[]
-  /** The revision of the metadata that has the definitions which are no longer listed. */
-  revision: number
-}
 
 interface Parts {
   configurations: readonly Pick<ServiceConfiguration, 'pending'>[]

@@ -1,9 +1,9 @@
 import { SERVICES } from '../features/index.ts'
+import { nameDamage, RECONCILERS } from '../features/mend.ts'
 import type { Damage } from '../kv/engine/damage.ts'
 import type { Engine } from '../kv/engine/engine.ts'
 import type { VerifiedRange } from '../kv/store/offline/replay.ts'
 import { type StoreReport, verifyStore } from '../kv/store/offline/verify.ts'
-import { nameDamage, RECONCILERS } from './mend/records.ts'
 
 const DEFERRING = SERVICES.flatMap(({ keySpace }) => keySpace?.deferring ?? [])
 

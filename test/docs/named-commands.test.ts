@@ -2,8 +2,8 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import type { AnyCommand } from '../../src/cli/commander.ts'
 import { createProgram } from '../../src/cli/program.ts'
+import type { AnyCommand } from '../../src/command/commander.ts'
 import { commandLinesIn, findUnknown, shortCommandLinesIn } from './named-commands.ts'
 
 const program = createProgram(() => {})

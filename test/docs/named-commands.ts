@@ -1,5 +1,5 @@
 /** Finds the `flockmq` command lines in a text, and checks their commands and flags against the real program. */
-import type { AnyCommand, Option } from '../../src/cli/commander.ts'
+import type { AnyCommand, Option } from '../../src/command/commander.ts'
 
 /** The program's name, or a path to it, before a word or a flag. */
 const PROGRAM = /(?:(?<=^|[\s`'"([|;>]|build\/|bin\/)flockmq|build\/main\.js)(?= +[a-z-])/g

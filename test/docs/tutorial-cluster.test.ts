@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { shellQuote } from '../../src/base/text/shell-quote.ts'
-import { findHolder } from '../../src/node/data-dir/lock.ts'
+import { findHolder } from '../../src/data-dir/lock.ts'
 import { Network } from '../support/network.ts'
 import { Terminal } from './run-page.ts'
 

@@ -16,7 +16,7 @@ import { MetaObserver } from '../../src/kv/meta/index.ts'
 import type { Store } from '../../src/kv/store/store.ts'
 import { Forwarder } from '../../src/mqtt/forward/forwarder.ts'
 import { ClientRegistryDriver } from '../../src/mqtt/index.ts'
-import type { RangeLayer, RemoteMqttServers } from '../../src/node/services.ts'
+import type { RangeLayer, RemoteMqttServers } from '../../src/node/data-plane.ts'
 import { LINK_OPTIONS } from '../../src/rpc/link/core/index.ts'
 import { LinkedPeers } from '../../src/rpc/peers/peers.ts'
 

@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto'
 import { accessSync, constants, existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { readOrEmpty } from '../../src/node/cgroup.ts'
+import { readOrEmpty } from '../../src/process/cgroup.ts'
 import { until } from './wait.ts'
 
 const V1_GROUP = /^\d+:memory:(.*)$/m.exec(readOrEmpty('/proc/self/cgroup'))?.[1]

@@ -1,5 +1,5 @@
 import { ERRORS, type ErrorCode } from '../../src/base/errors.ts'
-import { EXIT } from '../../src/cli/exit.ts'
+import { EXIT } from '../../src/command/exit.ts'
 import type { Finished } from '../modules/cli/run-cli.ts'
 import { until } from './wait.ts'
 

@@ -1,3 +1,7 @@
+import { CommandError, EXIT, usageError } from '../../command/exit.ts'
+import { show } from '../../command/output.ts'
+import { printFailure } from '../../command/report-error.ts'
+import { formatLine, formatTable } from '../../command/table.ts'
 import { capacityHtml } from '../../loadgen/capacity/html-report.ts'
 import {
   type CapacityResult,
@@ -11,10 +15,6 @@ import { boundsOf, type Goal, limitOf, type Step } from '../../loadgen/capacity/
 import { formatSettings } from '../../loadgen/remote/result.ts'
 import { completeSpec, type Spec } from '../../loadgen/spec.ts'
 import { formatAddress } from '../../mqtt-client/transport.ts'
-import { CommandError, EXIT, usageError } from '../exit.ts'
-import { show } from '../output.ts'
-import { printFailure } from '../report-error.ts'
-import { formatLine, formatTable } from '../table.ts'
 import {
   abortOnSignal,
   type BenchFlags,

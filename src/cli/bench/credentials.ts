@@ -2,12 +2,12 @@
 import { createReadStream } from 'node:fs'
 import { BrokerError } from '../../base/errors.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
+import { usageError } from '../../command/exit.ts'
 import { DEFAULT_TENANT } from '../../domain/ids.ts'
 import { quoteVisibly } from '../../domain/stray-characters.ts'
 import { refuse } from '../../features/users/files/fields.ts'
 import { readUsers, type UserRow } from '../../features/users/files/read.ts'
 import type { DeviceLogin } from '../../loadgen/fleet/spec.ts'
-import { usageError } from '../exit.ts'
 
 /**
  * Returns the first `devices` credentials of a file. No error contains a password.

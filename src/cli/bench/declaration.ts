@@ -1,8 +1,8 @@
 /** Declares `flockmq bench`, without loading the load generator. */
 
-import { Argument, type Command, Option } from '../commander.ts'
-import { collect, examples, integerBetween, withConfig, withMqttAccess } from '../common-options.ts'
-import { topCommand } from '../top-commands.ts'
+import { Argument, type Command, Option } from '../../command/commander.ts'
+import { collect, examples, integerBetween, withConfig, withMqttAccess } from '../../command/common-options.ts'
+import { topCommand } from '../../command/top-commands.ts'
 import { OPEN_SUITE } from './open-suite.ts'
 
 const MESSAGES = { qos: 0, payload: 64 }

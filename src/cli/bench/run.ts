@@ -1,13 +1,13 @@
+import { CommandError, EXIT, usageError } from '../../command/exit.ts'
+import { show } from '../../command/output.ts'
+import { printFailure } from '../../command/report-error.ts'
+import { formatLine, formatTable } from '../../command/table.ts'
 import { htmlReport } from '../../loadgen/remote/html-report.ts'
 import { type BenchResult, formatSample, formatSettings, summaryRows, warningsOf } from '../../loadgen/remote/result.ts'
 import { type Outcome, runLoadTest } from '../../loadgen/remote/run.ts'
 import { loopbackSource } from '../../loadgen/source-address.ts'
 import { completeSpec, type ScenarioName, type Spec } from '../../loadgen/spec.ts'
 import { formatAddress } from '../../mqtt-client/transport.ts'
-import { CommandError, EXIT, usageError } from '../exit.ts'
-import { show } from '../output.ts'
-import { printFailure } from '../report-error.ts'
-import { formatLine, formatTable } from '../table.ts'
 import {
   abortOnSignal,
   type BenchFlags,

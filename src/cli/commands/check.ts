@@ -1,17 +1,17 @@
 import { existsSync } from 'node:fs'
 import { silentLogger } from '../../base/logging.ts'
 import { escapeJson, escapeLines } from '../../base/text/escape.ts'
+import type { Command, Finish, FlagsOf } from '../../command/commander.ts'
+import { examples } from '../../command/common-options.ts'
+import { EXIT } from '../../command/exit.ts'
+import { loadFlags } from '../../command/load-config.ts'
+import { printFailure } from '../../command/report-error.ts'
+import { topCommand } from '../../command/top-commands.ts'
+import { type DataDirectory, FORMAT, openExistingDataDirectory } from '../../data-dir/data-dir.ts'
 import type { Engine } from '../../kv/engine/engine.ts'
 import type { VerifiedRange } from '../../kv/store/offline/replay.ts'
 import type { StoreReport } from '../../kv/store/offline/verify.ts'
-import { type DataDirectory, FORMAT, openExistingDataDirectory } from '../../node/data-dir/data-dir.ts'
-import { version } from '../../node/version.ts'
-import type { Command, Finish, FlagsOf } from '../commander.ts'
-import { examples } from '../common-options.ts'
-import { EXIT } from '../exit.ts'
-import { loadFlags } from '../load-config.ts'
-import { printFailure } from '../report-error.ts'
-import { topCommand } from '../top-commands.ts'
+import { version } from '../../process/version.ts'
 
 /** Maximum number of damaged records that are listed. Further ones are only counted. */
 const DAMAGE_MAX = 1_000
@@ -78,11 +78,11 @@ async function check(path: string, flags: FlagsOf<typeof addCheck>): Promise<num
 }
 
 async function readAll(dataDir: DataDirectory): Promise<Findings> {
-  const { storePath } = await import('../../node/engine.ts')
+  const { storePath } = await import('../../data-dir/engine.ts')
   const found: Findings = { ranges: [], records: 0, tenants: new Map(), damage: [], damaged: 0 }
   // There is nothing to check if the store directory is missing, as on a node with `store.engine: memory`.
   if (!existsSync(storePath(dataDir.path))) return found
-  const { inspectStore } = await import('../../node/inspect-store.ts')
+  const { inspectStore } = await import('../../data-dir/inspect-store.ts')
   const open = (path: string): Promise<Engine> => openOfflineEngine({ ...dataDir, path })
   await inspectStore(dataDir.path, open, (engine) => readStore(engine, found))
   return found
@@ -179,7 +179,7 @@ function readable(bytes: Uint8Array | undefined): string {
 
 /** Opens the database of a stopped node with the engine that wrote it. Engine errors go to standard error. */
 export async function openOfflineEngine(dataDir: DataDirectory): Promise<Engine> {
-  const { openEngine } = await import('../../node/engine.ts')
+  const { openEngine } = await import('../../data-dir/engine.ts')
   const { config } = loadFlags({ data: dataDir.path, set: ['store.engine=auto', 'store.acceptLoss=false'] }, ['store.'])
   const log = { ...silentLogger, error: (_fields: object, message: string) => printFailure(message) }
   const context = { log, hostId: dataDir.hostId, dataPath: dataDir.path, version: version() }

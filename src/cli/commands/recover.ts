@@ -1,13 +1,13 @@
 import { existsSync } from 'node:fs'
+import { type Command, type Finish, type FlagsOf, Option } from '../../command/commander.ts'
+import { collect, examples } from '../../command/common-options.ts'
+import { CommandError, EXIT } from '../../command/exit.ts'
+import { formatTable } from '../../command/table.ts'
+import { topCommand } from '../../command/top-commands.ts'
+import { isListening, readAddresses } from '../../data-dir/address-book.ts'
+import { type DataDirectory, openExistingDataDirectory } from '../../data-dir/data-dir.ts'
+import { retireWorkers } from '../../data-dir/worker-directories.ts'
 import type { Recovery } from '../../kv/store/offline/unsafe-recovery.ts'
-import { isListening, readAddresses } from '../../node/data-dir/address-book.ts'
-import { type DataDirectory, openExistingDataDirectory } from '../../node/data-dir/data-dir.ts'
-import { retireWorkers } from '../../node/workers/directories.ts'
-import { type Command, type Finish, type FlagsOf, Option } from '../commander.ts'
-import { collect, examples } from '../common-options.ts'
-import { CommandError, EXIT } from '../exit.ts'
-import { formatTable } from '../table.ts'
-import { topCommand } from '../top-commands.ts'
 import { openOfflineEngine } from './check.ts'
 
 type RecoverFlags = FlagsOf<typeof addRecover>
@@ -66,7 +66,7 @@ async function recover(path: string, flags: RecoverFlags): Promise<number> {
  * @param wanted range ids, or null for all ranges
  */
 async function recoverDataDir(dataDir: DataDirectory, wanted: readonly string[] | null, { yes, force }: RecoverFlags) {
-  const { storePath } = await import('../../node/engine.ts')
+  const { storePath } = await import('../../data-dir/engine.ts')
   const { planRecovery, recoveryWrites, votersOf } = await import('../../kv/store/offline/unsafe-recovery.ts')
   const { STREAM_RECOVERY } = await import('../../stream/index.ts')
   if (!existsSync(storePath(dataDir.path))) {

@@ -2,7 +2,18 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { Result } from '../../api-client/client.ts'
 import { errorMessage } from '../../base/errors.ts'
 import type { Health } from '../../cluster/health.ts'
+import { apiRequestTo, getReadiness, HTTP_MS_MAX } from '../../command/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../command/commander.ts'
+import { examples, integerFrom, withConfig, withNode } from '../../command/common-options.ts'
+import { type FoundTarget, findTarget } from '../../command/default-ports.ts'
+import { CommandError, EXIT } from '../../command/exit.ts'
+import { loadFlags } from '../../command/load-config.ts'
+import { formatLine } from '../../command/table.ts'
+import { requireHolder, type Target } from '../../command/target.ts'
+import { topCommand } from '../../command/top-commands.ts'
+import { isAlive } from '../../data-dir/lock.ts'
 import { type LargeBacklog, largestBacklogs } from '../../domain/largest-backlogs.ts'
+import { formatDetails } from '../../features/cluster/cli/status-details.ts'
 import {
   type ConnectorProblem,
   connectorProblems,
@@ -11,23 +22,8 @@ import {
 import { formatLargest, formatProblems, type Problems } from '../../features/queues/cli/problems.ts'
 import { formatSpace, type Space } from '../../features/space/cli/format.ts'
 import { formatQuotaProblems, type QuotaProblems } from '../../features/tenant/cli/quotas.ts'
-import { isAlive } from '../../node/data-dir/lock.ts'
-import { apiRequestTo, getReadiness, HTTP_MS_MAX } from '../api-client.ts'
-import type { Command, Finish, FlagsOf } from '../commander.ts'
-import { examples, integerFrom, withConfig, withNode } from '../common-options.ts'
-import { type FoundTarget, findTarget } from '../default-ports.ts'
-import { CommandError, EXIT } from '../exit.ts'
-import { loadFlags } from '../load-config.ts'
-import { formatAge, formatLine } from '../table.ts'
-import { requireHolder, type Target } from '../target.ts'
-import { topCommand } from '../top-commands.ts'
-
-/** Maximum stored values in the text of `status`. */
-const STORED_SHOWN_MAX = 20
 
 type NodeStatus = Result<'GET /status'>
-type BalancingProgress = NonNullable<NodeStatus['balancing']>
-type FailureTolerance = NonNullable<NodeStatus['tolerance']>
 
 const POLL_MS = 50
 
@@ -157,78 +153,4 @@ function formatStatus(found: Status): string {
   const space = found.space === undefined ? '' : formatSpace(found.space, '  space      ')
   const quotas = quotaProblems === undefined ? '' : formatQuotaProblems(quotaProblems, '  quota      ')
   return `${state}${own}, api ${api || '-'}\n${formatDetails(reasons, details)}${queues}${connectors}${largest}${space}${quotas}${missing}`
-}
-
-/** Formats a node's health problems, cluster, failure tolerance, balancing and listeners. */
-export function formatDetails(reasons: Health['reasons'], details: Partial<NodeStatus>): string {
-  const { cluster, tolerance, balancing, damage, slowNodes = [], listeners = [] } = details
-  const lines = reasons.map(({ part, message }) => `  ${part}: ${message}`)
-  if (cluster !== undefined) {
-    const { name, id, members, alive, stopped = 0 } = cluster
-    const counts = `${members} members, ${alive} alive${stopped > 0 ? `, ${stopped} stopped` : ''}`
-    lines.push(`  cluster    ${name} (${id ?? 'not formed yet'}), ${counts}`)
-  }
-  if (tolerance !== undefined && cluster?.id !== null) lines.push(...toleranceLines(tolerance))
-  for (const { message } of slowNodes) {
-    if (!reasons.some((reason) => reason.message === message))
-      lines.push(`  demoted    ${formatLine(message).trimEnd()}`)
-  }
-  if (balancing !== undefined && cluster?.id !== null) lines.push(`  balancing  ${formatBalancing(balancing)}`)
-  for (const { message } of balancing?.notLeading ?? []) lines.push(`             ${formatLine(message).trimEnd()}`)
-  const { differing = 0, differences = [], stored = [], storedCount = 0 } = details.settings ?? {}
-  for (const { message } of differences) lines.push(`  differs    ${formatLine(message).trimEnd()}`)
-  if (differing > differences.length) lines.push(`             and ${differing - differences.length} more settings`)
-  const disputed = stored.filter((each) => each.differing.length > 0 || each.waitsFor.length > 0)
-  for (const { message, waitsFor } of disputed.slice(0, STORED_SHOWN_MAX))
-    lines.push(`  ${waitsFor.length > 0 ? 'waiting ' : 'disputed'}   ${formatLine(message).trimEnd()}`)
-  // The response has the disputed values first, but may not have all of them.
-  const atLeast = disputed.length === stored.length && storedCount > stored.length ? 'at least ' : ''
-  if (disputed.length > STORED_SHOWN_MAX)
-    lines.push(`             and ${atLeast}${disputed.length - STORED_SHOWN_MAX} more disputed values`)
-  if (details.backup !== undefined && cluster?.id !== null) lines.push(`  backup     ${formatBackup(details.backup)}`)
-  for (const text of details.encryption?.warnings ?? []) lines.push(`  encryption ${formatLine(text).trimEnd()}`)
-  if (damage !== undefined) {
-    lines.push(`  damage     ${damage.state}: ${damage.summary}`)
-    for (const { at, kind, detail } of damage.findings)
-      lines.push(`             ${at} ${kind}: ${formatLine(detail).trimEnd()}`)
-  }
-  for (const { name, type, address, closed } of listeners)
-    lines.push(`  ${closed ? 'closed   ' : 'listening'}  ${name} (${type}) ${address}`)
-  return lines.map((line) => `${line}\n`).join('')
-}
-
-function formatBackup({ lastSuccess, lastAttempt }: NonNullable<NodeStatus['backup']>): string {
-  if (lastSuccess !== null)
-    return `${formatAge(Math.max(0, Date.now() - Date.parse(lastSuccess)))} ago (${lastSuccess})`
-  return lastAttempt === null ? 'none recorded' : `none has succeeded; the last attempt began at ${lastAttempt}`
-}
-
-function formatBalancing({ finished, pendingRanges, pending }: BalancingProgress): string {
-  if (finished) return 'finished'
-  if (pendingRanges === 0) return 'not finished: waiting for the leaders of some ranges to report their state'
-  const more = pendingRanges > pending.length ? ` and ${pendingRanges - pending.length} more` : ''
-  return `not finished: ${pending.join(', ')}${more}`
-}
-
-function toleranceLines(tolerance: FailureTolerance): string[] {
-  const { zones, twoFailuresCommand, networkSplits } = tolerance
-  const lines = [`  tolerates  ${formatTolerance(tolerance)}`]
-  if (zones !== undefined) lines.push(`             ${formatZones(zones)}`)
-  if (twoFailuresCommand !== undefined) lines.push(`             to tolerate 2 node failures: ${twoFailuresCommand}`)
-  if (networkSplits !== undefined) lines.push(`  network    ${formatLine(networkSplits.message).trimEnd()}`)
-  return lines
-}
-
-function formatTolerance({ nodeFailures, limitedBy, rangesWithoutQuorum }: FailureTolerance): string {
-  const failures = `${nodeFailures} node ${nodeFailures === 1 ? 'failure' : 'failures'}`
-  const ranges = limitedBy.length === 0 ? '' : ` (${limitedBy.join(', ')})`
-  if (rangesWithoutQuorum === 0) return `${failures}, limited by ${limitedBy.join(', ')}`
-  return `${failures}: ${rangesWithoutQuorum} ${rangesWithoutQuorum === 1 ? 'range has' : 'ranges have'} no quorum${ranges}`
-}
-
-function formatZones({ count, failures, limitedBy, nodesWithoutZone }: NonNullable<FailureTolerance['zones']>): string {
-  const tolerated = `${failures} zone ${failures === 1 ? 'failure' : 'failures'}`
-  if (nodesWithoutZone.length > 0) return `${tolerated}: node.zone is not set on ${nodesWithoutZone.join(', ')}`
-  if (count < 3) return `${tolerated}: the nodes are in ${count === 1 ? '1 zone' : '2 zones'}, and 3 are needed`
-  return `${tolerated} of ${count} zones${limitedBy.length === 0 ? '' : `, limited by ${limitedBy.join(', ')}`}`
 }

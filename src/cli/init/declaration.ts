@@ -1,6 +1,6 @@
-import { type Command, Option } from '../commander.ts'
-import { collect, examples } from '../common-options.ts'
-import { topCommand } from '../top-commands.ts'
+import { type Command, Option } from '../../command/commander.ts'
+import { collect, examples } from '../../command/common-options.ts'
+import { topCommand } from '../../command/top-commands.ts'
 
 export function declareInit(program: Command) {
   return topCommand(program, 'init', 'Node', 10)

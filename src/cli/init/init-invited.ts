@@ -1,7 +1,7 @@
 import { join } from 'node:path'
+import { show } from '../../command/output.ts'
 import { OWN_NAMES } from '../invite/invitation.ts'
 import { acceptInvitation } from '../invite/join.ts'
-import { show } from '../output.ts'
 import { checkedDataPath, type InitFlags, shellWord } from './init.ts'
 
 /** Writes the files of an invited node without starting it, so that a service manager can. */

@@ -1,7 +1,7 @@
 import { basename } from 'node:path'
 import { readBoundedFileSync } from '../../base/io/bounded-read.ts'
 import { describeFileError } from '../../base/io/text-file.ts'
-import { usageError } from '../exit.ts'
+import { usageError } from '../../command/exit.ts'
 import { INVITATION_BYTES_MAX, type Invitation, OWN_NAMES, pathInDirectory } from './invitation.ts'
 
 const PRIVATE_KEY = /-----BEGIN [A-Z ]*PRIVATE KEY-----[\s\S]*?-----END [A-Z ]*PRIVATE KEY-----/g

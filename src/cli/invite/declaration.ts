@@ -1,7 +1,7 @@
+import type { Command } from '../../command/commander.ts'
+import { collect, examples, integerBetween, withConfig } from '../../command/common-options.ts'
+import { topCommand } from '../../command/top-commands.ts'
 import { CERTIFICATE_FILES } from '../../features/certificates/cli/file-names.ts'
-import type { Command } from '../commander.ts'
-import { collect, examples, integerBetween, withConfig } from '../common-options.ts'
-import { topCommand } from '../top-commands.ts'
 
 export function declareInvite(program: Command) {
   return withConfig(topCommand(program, 'invite', 'Node', 20))

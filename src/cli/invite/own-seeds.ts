@@ -3,8 +3,8 @@ import { accessSync, constants } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
 import { isMap, isScalar, isSeq, type Node, parseDocument } from 'yaml'
 import { describeFileError, readTextFileSync } from '../../base/io/text-file.ts'
+import { replaceFile } from '../../command/write-files.ts'
 import { FILE_BYTES_MAX, hideBraces } from '../../config/config-file.ts'
-import { replaceFile } from '../write-files.ts'
 
 /**
  * Adds `seeds` to the file. If that is not possible, it returns a warning that says what to do instead.

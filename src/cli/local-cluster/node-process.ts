@@ -1,7 +1,7 @@
 /** Runs one node as a child process, and reports its output, readiness and exit. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
-import { readGeneratedToken } from '../../node/data-dir/token-file.ts'
+import { readGeneratedToken } from '../../data-dir/token-file.ts'
 import type { NodePlan } from './plan.ts'
 
 const REQUEST_MS_MAX = 2_000

@@ -1,8 +1,8 @@
 /** Checks the ports of a local cluster before any node starts. */
 import { createSocket } from 'node:dgram'
 import { createServer, isIPv6 } from 'node:net'
+import { CommandError, EXIT } from '../../command/exit.ts'
 import type { Config } from '../../config/index.ts'
-import { CommandError, EXIT } from '../exit.ts'
 
 interface Port {
   /** Names the node and listener of the local cluster that will bind this port, such as `n2 gossip`. */

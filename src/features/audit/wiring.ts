@@ -1,6 +1,6 @@
-import type { StorageParts } from '../../node/wiring/parts.ts'
 import type { AuditSink } from '../../rpc/access/audit.ts'
 import { rateLimitedLogger } from '../../telemetry/rate-limited-logger.ts'
+import type { StorageParts } from '../node-parts.ts'
 import { readAudit } from './reader.ts'
 import { auditRoutes } from './routes.ts'
 import { AuditWriter } from './writer.ts'

@@ -1,6 +1,6 @@
 import { civilClock } from '../../base/time/civil-time.ts'
-import { HiddenAddresses } from '../../node/hidden-addresses.ts'
-import type { ServingParts } from '../../node/wiring/parts.ts'
+import { HiddenAddresses } from '../../runtime/hidden-addresses.ts'
+import type { ServingParts } from '../node-parts.ts'
 import { BanAdmin } from './admin.ts'
 import { RevocationAdmin } from './revocation-admin.ts'
 import { revocationRoutes } from './revocation-routes.ts'

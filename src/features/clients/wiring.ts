@@ -1,5 +1,5 @@
 import { groupQosProblem, MQTT_SERVICE, MqttServiceServer, serveLegacyMqtt } from '../../mqtt/index.ts'
-import type { ServingParts } from '../../node/wiring/parts.ts'
+import type { ServingParts } from '../node-parts.ts'
 import { clientRoutes } from './routes.ts'
 import { SessionSearch } from './search.ts'
 import { clientSearchRoutes } from './search-routes.ts'

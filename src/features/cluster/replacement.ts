@@ -7,23 +7,10 @@ import type { Member } from '../../cluster/member-list.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
 import { ID_PREFIX_LENGTH } from '../../cluster/resolve-member.ts'
 import { isStateful } from '../../cluster/roles.ts'
+import type { Succession, SuccessionStore } from '../../data-dir/succession-file.ts'
 import type { NodeId } from '../../domain/ids.ts'
 import type { MetaState } from '../../kv/meta/index.ts'
 import type { Decommissioner } from '../ranges/decommission.ts'
-
-/** What a node remembers from joining its cluster until it has no namesake left to replace. */
-export interface Succession {
-  /** The namesakes that have responded to this node. They are other nodes, and are never replaced. */
-  twins: NodeId[]
-  /** The namesake whose decommission this node has requested. */
-  requested: NodeId | null
-}
-
-export interface SuccessionStore {
-  /** Null unless this node has yet to replace a namesake, or to find that it has none. */
-  readonly current: Succession | null
-  save(succession: Succession | null): void
-}
 
 export interface ReplacementOptions {
   store: SuccessionStore

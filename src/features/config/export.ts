@@ -17,10 +17,10 @@ import { GROUP_KIND } from '../../groups/records.ts'
 import type { CatalogEntry, CatalogKind } from '../../kv/catalog/kind.ts'
 import type { MetaState } from '../../kv/meta/index.ts'
 import { RECORD_LIMITS, type RecordPosition, type RecordReader } from '../../kv/records/index.ts'
+import { tenantsWithSettings } from '../../runtime/settings/tenant-fields.ts'
 import { STREAM_KIND } from '../../stream/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { CONFIGURED_SECTION, RULES_SECTION, readableRules, tenantOf } from '../rules/records.ts'
-import { tenantsWithSettings } from '../tenant/file-fields.ts'
 import type { ExportedConfig } from './routes.ts'
 
 /** Maximum definitions of all kinds in one export, which is formatted in one step. */

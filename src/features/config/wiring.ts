@@ -1,8 +1,8 @@
 import { validateTenant } from '../../auth/identity.ts'
 import { BrokerError } from '../../base/errors.ts'
-import type { ConfigReloader } from '../../node/reloader.ts'
-import type { NodeParts } from '../../node/wiring/parts.ts'
-import { applyAgreed } from '../../node/wiring/settings.ts'
+import type { NodeParts } from '../node-parts.ts'
+import { applyAgreed } from './agreed/wiring.ts'
+import type { ConfigReloader } from './reloader.ts'
 import { configRoutes } from './routes.ts'
 
 export function wireConfig(parts: NodeParts & { reloader: ConfigReloader }) {

@@ -1,6 +1,6 @@
 import type { ConnectorControl } from '../../connectors/contract.ts'
-import type { NodeParts } from '../../node/wiring/parts.ts'
 import { DeadLetterAdmin } from '../dead-letters/admin.ts'
+import type { NodeParts } from '../node-parts.ts'
 import { ConnectorAdmin } from './connector-admin.ts'
 import { ConnectorMetrics } from './metrics.ts'
 import { connectorRoutes } from './routes.ts'

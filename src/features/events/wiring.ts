@@ -1,6 +1,6 @@
-import type { ServingParts } from '../../node/wiring/parts.ts'
-import { hasCurrentMetadata } from '../../node/wiring/parts.ts'
 import { reportNodeEvents } from '../cluster/node-events.ts'
+import type { ServingParts } from '../node-parts.ts'
+import { hasCurrentMetadata } from '../node-parts.ts'
 import { EventHistory } from './history.ts'
 import { eventRoutes } from './routes.ts'
 

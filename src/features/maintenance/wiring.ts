@@ -1,6 +1,6 @@
 import { within } from '../../base/time/clock.ts'
-import { connectionsOf, type NodeParts, redirectorOf } from '../../node/wiring/parts.ts'
 import { eventLevel } from '../../telemetry/logging.ts'
+import { connectionsOf, type NodeParts, redirectorOf } from '../node-parts.ts'
 import type { RangeAdminServices } from '../ranges/routes.ts'
 import { Departure } from './departure.ts'
 import { Drain, type DrainOptions } from './drain.ts'
@@ -30,7 +30,8 @@ export function createMaintenance(
   redirectTargetsFor: DrainOptions['redirectTargetsFor'],
 ): { logLevels: LogLevels; drain: Drain } {
   const { config, cluster, ranges, plugins, workers, log } = parts
-  const { nodes, names } = cluster
+  const nodes = parts.nodeClient
+  const { names } = cluster
   const logLevels = new LogLevels({
     nodes,
     names,

@@ -1,5 +1,5 @@
 import type { Member } from '../../cluster/member-list.ts'
-import type { ServingParts } from '../../node/wiring/parts.ts'
+import type { ServingParts } from '../node-parts.ts'
 import { messageBodyBytes } from './dto.ts'
 import { RequestRouter } from './request-router.ts'
 import { requestRoutes } from './request-routes.ts'

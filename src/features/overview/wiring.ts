@@ -1,7 +1,7 @@
-import { cpuTimeMs } from '../../node/busy-time.ts'
-import type { NodeParts } from '../../node/wiring/parts.ts'
-import { settingsStatus } from '../../node/wiring/settings.ts'
+import { cpuTimeMs } from '../../process/busy-time.ts'
 import { History } from '../../telemetry/history.ts'
+import { settingsStatus } from '../config/agreed/wiring.ts'
+import type { NodeParts } from '../node-parts.ts'
 import type { RangeAdminServices } from '../ranges/routes.ts'
 import { Monitor } from './monitor.ts'
 import { clusterBalancing, clusterTolerance } from './placement.ts'
@@ -37,7 +37,7 @@ export function startMonitor(
   cluster.services.serve(MONITOR_SERVICE, server)
   const monitor = new Monitor({
     monitors: cluster.services.client(MONITOR_SERVICE),
-    status: (node, deadlineMs) => cluster.nodes.status(node, { deadlineMs }),
+    status: (node, deadlineMs) => parts.nodeClient.status(node, { deadlineMs }),
     members: () => cluster.memberList.list(),
     names: cluster.names,
     stores,

@@ -1,4 +1,4 @@
-import type { ServingParts } from '../../node/wiring/parts.ts'
+import type { ServingParts } from '../node-parts.ts'
 import { TOPICS_SERVICE } from '../topics/service.ts'
 import { QueueAdmin } from './queue-admin.ts'
 import { queueRoutes } from './routes.ts'

@@ -1,7 +1,7 @@
 import { isWanted } from '../../kv/balance/index.ts'
-import { soleValues } from '../../node/settings/in-force.ts'
-import type { NodeParts } from '../../node/wiring/parts.ts'
-import { inForceParts } from '../../node/wiring/settings.ts'
+import { soleValues } from '../config/agreed/in-force.ts'
+import { inForceParts } from '../config/agreed/wiring.ts'
+import type { NodeParts } from '../node-parts.ts'
 import { BalancerAdmin } from './balancer-admin.ts'
 import { Decommissioner } from './decommission.ts'
 import { FeatureGateAdmin } from './feature-gates.ts'
@@ -15,12 +15,13 @@ import { storesOf } from './stores.ts'
 export function createRangeAdminServices({
   cluster,
   ranges,
+  nodeClient: nodes,
   plugins,
   retiredWorkers,
   clock,
   log,
 }: NodeParts): RangeAdminServices {
-  const { members, names, nodes } = cluster
+  const { members, names } = cluster
   const isWorker = (id: string) => cluster.isWorker(id)
   const collector = new RangeCollector({
     nodes,

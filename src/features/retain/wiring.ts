@@ -1,8 +1,8 @@
 import { checkMessage } from '../../mqtt/validation.ts'
-import type { ServingParts } from '../../node/wiring/parts.ts'
 import { createRetainClient, RETAIN_SERVICE, RetainServer } from '../../retain/index.ts'
 import { messageBodyBytes } from '../messages/dto.ts'
 import { toStoredMessage } from '../messages/proto.ts'
+import type { ServingParts } from '../node-parts.ts'
 import { RetainedAdmin } from './admin.ts'
 import { retainedRoutes } from './routes.ts'
 

@@ -1,6 +1,6 @@
 import type { TenantId } from '../../domain/ids.ts'
 import type { Engine } from '../../kv/engine/engine.ts'
-import type { StorageParts } from '../../node/wiring/parts.ts'
+import type { StorageParts } from '../node-parts.ts'
 import { type LocalData, SpaceMonitor } from './monitor.ts'
 import { SpaceReports } from './reports.ts'
 import { spaceRoutes } from './routes.ts'

@@ -20,11 +20,11 @@ import type { RecordStore } from '../../kv/client/record-store.ts'
 import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { isKeptClosed } from '../../kv/meta/index.ts'
 import type { RecordKey } from '../../kv/records/index.ts'
+import { finishCheck, isCheckPending, isOpening } from '../../runtime/settings/prefix-gates.ts'
 import { FORMER_BACKEND_LIMITS, FORMER_SESSION_EXPIRY_SECONDS } from '../../tenant/former-defaults.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { DEFAULT_ROLE_GATE, dependentTenants, storeFormerDefault } from '../users/default-role.ts'
 import { explicitValue } from './prefix-check.ts'
-import { finishCheck, isCheckPending, isOpening } from './prefix-gates.ts'
 
 export interface DefaultLiftingParts extends MetaAccess {
   sessions: Pick<ExpiryLifter, 'page'>

@@ -11,6 +11,14 @@ import { isKeptClosed } from '../../kv/meta/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { RetainExporter } from '../../retain/index.ts'
 import {
+  finishCheck,
+  isOpening,
+  ordinaryPrefixes,
+  recordChecks,
+  unrecordedChecks,
+} from '../../runtime/settings/prefix-gates.ts'
+import { decodeSettings, encodeSettings, recordOf } from '../../runtime/settings/tenant-records.ts'
+import {
   DEFAULT_PREFIXES,
   type DefaultPrefix,
   gateOfSetting,
@@ -18,8 +26,6 @@ import {
   SETTING_SOURCES,
   type SettingsSource,
 } from '../../tenant/index.ts'
-import { finishCheck, isOpening, ordinaryPrefixes, recordChecks, unrecordedChecks } from './prefix-gates.ts'
-import { decodeSettings, encodeSettings, recordOf } from './records.ts'
 
 export interface PrefixCheckParts extends MetaAccess {
   dist: Pick<DistService, 'tenantsUnder'>

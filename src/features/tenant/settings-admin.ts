@@ -9,6 +9,8 @@ import { ANY_KEY, type CountLimit, type MetaSettings, setWithinLimits } from '..
 import type { MetaState, Setting } from '../../kv/meta/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { StoredValue } from '../../rpc/generated/node.ts'
+import { ordinaryPrefixes } from '../../runtime/settings/prefix-gates.ts'
+import { decodeSettings, encodeSettings, recordOf, TENANT_SECTION } from '../../runtime/settings/tenant-records.ts'
 import {
   GROUP_FALLBACKS,
   gateOfSetting,
@@ -23,8 +25,6 @@ import {
 } from '../../tenant/index.ts'
 import { presencePatternWarnings } from '../../tenant/presence-clients.ts'
 import { ineffectiveSettings, type NodeLimits } from '../../tenant/settings-warnings.ts'
-import { ordinaryPrefixes } from './prefix-gates.ts'
-import { decodeSettings, encodeSettings, recordOf, TENANT_SECTION } from './records.ts'
 import type { LIST } from './schemas.ts'
 
 export interface SettingsAdminOptions {

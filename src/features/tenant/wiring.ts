@@ -7,11 +7,11 @@ import { DEFAULT_TENANT, type TenantId } from '../../domain/ids.ts'
 import { GROUP_KIND } from '../../groups/records.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { RecordTable } from '../../kv/records/index.ts'
-import { storedTenantValues } from '../../node/settings/in-force.ts'
-import type { NodeParts, ServingParts } from '../../node/wiring/parts.ts'
-import { inForceParts } from '../../node/wiring/settings.ts'
 import { STREAMS_SECTION } from '../../stream/index.ts'
 import { COUNTED, type CountedName } from '../../tenant/count-quotas.ts'
+import { storedTenantValues } from '../config/agreed/in-force.ts'
+import { inForceParts } from '../config/agreed/wiring.ts'
+import type { NodeParts, ServingParts } from '../node-parts.ts'
 import { DefaultLifting } from './default-lifting.ts'
 import { listFullQuotas } from './full-quotas.ts'
 import { limitRoutes } from './limit-routes.ts'
@@ -27,7 +27,7 @@ import { TenantLister } from './tenant-list.ts'
 
 /** Wires the admin services for tenant settings, states and quotas, and returns their API routes. */
 export function wireTenants(parts: NodeParts) {
-  const { config, cluster, ranges, services, plugins, workers, clock, log } = parts
+  const { config, ranges, services, plugins, workers, clock, log } = parts
   const { settings, quotas } = plugins
   const { metaRanges: meta, meta: observer, metaSettings: gates } = ranges
   const stored = (entry: string) => storedTenantValues(entry, inForceParts(parts))
@@ -45,10 +45,10 @@ export function wireTenants(parts: NodeParts) {
       }),
     ),
     ...tenantStateRoutes(new StateAdmin(gates, civilClock(clock), log)),
-    quotaRoute(new QuotaAdmin({ nodes: cluster.nodes, quotas, settings, retain: services.parts.retain }), (tenant) =>
+    quotaRoute(new QuotaAdmin({ nodes: parts.nodeClient, quotas, settings, retain: services.parts.retain }), (tenant) =>
       countsOf(parts, tenant),
     ),
-    quotaProblemsRoute(() => listFullQuotas({ nodes: cluster.nodes, queues: services.parts.inbox.queues })),
+    quotaProblemsRoute(() => listFullQuotas({ nodes: parts.nodeClient, queues: services.parts.inbox.queues })),
     ...limitRoutes(createLimitsAdmin(gates, services)),
   ]
 }

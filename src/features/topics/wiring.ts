@@ -1,5 +1,5 @@
 import { MessageSampler } from '../../mqtt/sampling/sampler.ts'
-import type { NodeParts } from '../../node/wiring/parts.ts'
+import type { NodeParts } from '../node-parts.ts'
 import { SharedGroups } from './groups.ts'
 import { topicRoutes } from './routes.ts'
 import { MessageSamples } from './samples.ts'

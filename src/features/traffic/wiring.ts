@@ -1,6 +1,6 @@
-import type { NodeParts } from '../../node/wiring/parts.ts'
 import type { BalancerPlugin } from '../../plugin/index.ts'
 import { ServiceDirectory } from '../../rpc/index.ts'
+import type { NodeParts } from '../node-parts.ts'
 import { TrafficRulesAdmin } from './admin.ts'
 import { TrafficBalancer } from './balancer.ts'
 import { followRules } from './records.ts'

@@ -13,8 +13,8 @@ import { DEFAULT_TENANT } from '../../domain/ids.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { isKeptClosed, type MetaObserver, type MetaState } from '../../kv/meta/index.ts'
 import type { RecordKey, RecordPosition, RecordReader, RecordTable, StoredRecord } from '../../kv/records/index.ts'
-import { tenantsWithSettings } from '../tenant/file-fields.ts'
-import { isCheckPending } from '../tenant/prefix-gates.ts'
+import { isCheckPending } from '../../runtime/settings/prefix-gates.ts'
+import { tenantsWithSettings } from '../../runtime/settings/tenant-fields.ts'
 
 export const DEFAULT_ROLE_GATE = 'default-role'
 const USERS_PAGE = 500

@@ -1,6 +1,6 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
-import { openFilesMax } from '../../node/fd-limit.ts'
+import { openFilesMax } from '../../process/fd-limit.ts'
 import { FleetRecorder, type FleetSample } from './recorder.ts'
 import { shardsFor, shardsForHandshakes } from './resources.ts'
 import type { FromShard, ToShard } from './shard-protocol.ts'

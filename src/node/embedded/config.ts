@@ -2,8 +2,8 @@ import { homedir, hostname } from 'node:os'
 import { BrokerError } from '../../base/errors.ts'
 import { isMapping } from '../../base/options/mapping.ts'
 import { type LoadedConfig, loadConfig } from '../../config/index.ts'
-import { cores } from '../cgroup.ts'
-import { memoryBytes } from '../memory-limits.ts'
+import { cores } from '../../process/cgroup.ts'
+import { memoryBytes } from '../../process/memory-limits.ts'
 import type { BrokerConfig } from './types.ts'
 
 export interface EmbeddedConfig extends LoadedConfig {

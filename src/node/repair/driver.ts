@@ -1,12 +1,6 @@
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { ordinaryPaths } from '../../base/text/pinned-paths.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import { overlaps } from '../../kv/engine/bytes.ts'
-import type { Engine } from '../../kv/engine/engine.ts'
-import { compareEpochs } from '../../kv/range/boundary.ts'
-import type { ClusterNode } from '../cluster-node.ts'
-import type { NodeContext } from '../contract.ts'
-import type { RangeNode } from '../range-node.ts'
 import {
   type Confirmation,
   confirm,
@@ -18,10 +12,16 @@ import {
   rangeObstacle,
   soundVoters,
   votersOf,
-} from './plan.ts'
+} from '../../data-dir/repair-plan.ts'
+import { deleteReplaced, replacedStores } from '../../data-dir/set-aside.ts'
+import { overlaps } from '../../kv/engine/bytes.ts'
+import type { Engine } from '../../kv/engine/engine.ts'
+import { compareEpochs } from '../../kv/range/boundary.ts'
+import type { NodeContext } from '../../process/context.ts'
+import type { ClusterNode } from '../../runtime/cluster-node.ts'
+import type { RangeNode } from '../../runtime/range-node.ts'
 import type { Repair } from './repair.ts'
 import { RollbackVote } from './rollback.ts'
-import { deleteReplaced, replacedStores } from './set-aside.ts'
 
 /** How a running node has its supervisor restart or end it. */
 export interface Restarts {

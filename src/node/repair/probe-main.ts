@@ -1,9 +1,9 @@
 /** A child process that opens, writes and reads a store, to find out whether that crashes the storage engine. */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { silentLogger } from '../../base/logging.ts'
+import { openEngine } from '../../data-dir/engine.ts'
 import { FAMILIES } from '../../kv/engine/engine.ts'
 import { rowsOf } from '../../kv/engine/scan.ts'
-import { openEngine } from '../engine.ts'
 import type { ProbeRequest } from './probe.ts'
 
 const READ_MS_MAX = 10_000

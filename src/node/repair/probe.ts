@@ -3,8 +3,8 @@ import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { BrokerError } from '../../base/errors.ts'
 import { ordinaryPaths } from '../../base/text/pinned-paths.ts'
-import type { NodeContext } from '../contract.ts'
-import { engineIn, type StoreOptions, storePath } from '../engine.ts'
+import { engineIn, type StoreOptions, storePath } from '../../data-dir/engine.ts'
+import type { NodeContext } from '../../process/context.ts'
 import { probeProgram } from '../options.ts'
 
 export interface ProbeRequest {

@@ -4,12 +4,8 @@ import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { ordinaryPaths } from '../../base/text/pinned-paths.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { type HealthReason, STANDBY_PART } from '../../cluster/health.ts'
-import type { DamageStatus } from '../../features/cluster/node-service/status.ts'
-import type { Damage } from '../../kv/engine/damage.ts'
-import type { RepairPort } from '../../kv/store/lifecycle/repair-port.ts'
-import type { NodeContext } from '../contract.ts'
-import { readAddresses } from '../data-dir/address-book.ts'
-import { idIn } from '../data-dir/data-dir.ts'
+import { readAddresses } from '../../data-dir/address-book.ts'
+import { idIn } from '../../data-dir/data-dir.ts'
 import {
   emptyRecord,
   type NodeRecord,
@@ -17,10 +13,14 @@ import {
   readRecord,
   readSmallFile,
   writeRecord,
-} from '../data-dir/node-record.ts'
-import { type Confirmation, decided } from './plan.ts'
-import { replacedStores, witnessStores } from './set-aside.ts'
-import { membershipFile, restoreSmallFiles } from './small-files.ts'
+} from '../../data-dir/node-record.ts'
+import { type Confirmation, decided } from '../../data-dir/repair-plan.ts'
+import { replacedStores, witnessStores } from '../../data-dir/set-aside.ts'
+import { membershipFile, restoreSmallFiles } from '../../data-dir/small-files.ts'
+import type { DamageStatus } from '../../features/cluster/node-service/status.ts'
+import type { Damage } from '../../kv/engine/damage.ts'
+import type { RepairPort } from '../../kv/store/lifecycle/repair-port.ts'
+import type { NodeContext } from '../../process/context.ts'
 
 /** The kinds of finding, as docs/damage.md describes them, and whether each calls for a new store. */
 const REPLACES_STORE = {

@@ -6,10 +6,10 @@
 import { identityOf, parentOf } from '../../cluster/member-metadata.ts'
 import { isStateful } from '../../cluster/roles.ts'
 import type { MemberRecord } from '../../cluster/underlay/index.ts'
+import { decodeReport } from '../../data-dir/repair-plan.ts'
 import type { NodeId } from '../../domain/ids.ts'
-import type { ClusterNode } from '../cluster-node.ts'
-import type { RangeNode } from '../range-node.ts'
-import { decodeReport } from './plan.ts'
+import type { ClusterNode } from '../../runtime/cluster-node.ts'
+import type { RangeNode } from '../../runtime/range-node.ts'
 import type { Repair } from './repair.ts'
 
 interface VoteParts {

@@ -1,14 +1,14 @@
 import { existsSync, linkSync, mkdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { ordinaryPaths } from '../../base/text/pinned-paths.ts'
+import { FORMAT_FILE, idIn, isOtherId } from '../../data-dir/data-dir.ts'
+import { storePath } from '../../data-dir/engine.ts'
+import { dataDirectoryError } from '../../data-dir/errors.ts'
+import { readSmallFile } from '../../data-dir/node-record.ts'
+import { identityAt, isExchanged, MISSING, PinnedDirectory } from '../../data-dir/pinned-directory.ts'
+import { readStoreIdentity, type StoreIdentity, writeStoreIdentity } from '../../data-dir/store-identity.ts'
 import { DurableMarker } from '../../kv/engine/disk/durable-marker.ts'
-import type { NodeContext } from '../contract.ts'
-import { FORMAT_FILE, idIn, isOtherId } from '../data-dir/data-dir.ts'
-import { dataDirectoryError } from '../data-dir/errors.ts'
-import { readSmallFile } from '../data-dir/node-record.ts'
-import { identityAt, isExchanged, MISSING, PinnedDirectory } from '../data-dir/pinned-directory.ts'
-import { storePath } from '../engine.ts'
-import { readStoreIdentity, type StoreIdentity, writeStoreIdentity } from './store-identity.ts'
+import type { NodeContext } from '../../process/context.ts'
 
 /** `exchanged`: other files have taken the place of those at `path`, which says nothing about the health of either. */
 export type StoreChange = { type: 'deleted' } | { type: 'exchanged'; path: string }

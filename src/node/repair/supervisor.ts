@@ -2,21 +2,23 @@ import { BrokerError, errorMessage } from '../../base/errors.ts'
 import { ordinaryPaths, withOrdinaryPaths } from '../../base/text/pinned-paths.ts'
 import { systemClock } from '../../base/time/clock.ts'
 import type { Config } from '../../config/index.ts'
+import { explainFailure, requireAccess } from '../../data-dir/access.ts'
+import { CLUSTER_FILE } from '../../data-dir/data-dir.ts'
+import { exitOnDiskFailure } from '../../data-dir/engine.ts'
+import { isExchanged, PinnedDirectory } from '../../data-dir/pinned-directory.ts'
+import { type Confirmation, decided } from '../../data-dir/repair-plan.ts'
+import { skipIncarnations } from '../../data-dir/small-files.ts'
+import { claimStore } from '../../data-dir/store-identity.ts'
+import { retireWorkers } from '../../data-dir/worker-directories.ts'
 import { SupersededError } from '../../kv/controller/bootstrap.ts'
 import { DamagedStoreError, DamageError } from '../../kv/engine/damage.ts'
 import { isBadSector } from '../../kv/engine/disk/errors.ts'
-import { CLUSTER_FILE, type ListenerInfo, type NodeRun, type RunningNode, type ServingContext } from '../contract.ts'
-import { explainFailure, requireAccess } from '../data-dir/access.ts'
-import { isExchanged, PinnedDirectory } from '../data-dir/pinned-directory.ts'
-import { exitOnDiskFailure } from '../engine.ts'
-import { retireWorkers } from '../workers/directories.ts'
+import type { ServingContext } from '../../process/context.ts'
+import type { ListenerInfo, NodeRun, RunningNode, StartContext } from '../contract.ts'
 import type { Restarts } from './driver.ts'
 import { UnusableStoreError } from './open-store.ts'
-import { type Confirmation, decided } from './plan.ts'
 import { type Finding, Repair } from './repair.ts'
-import { skipIncarnations } from './small-files.ts'
 import { unlinkMarker } from './store-files.ts'
-import { claimStore } from './store-identity.ts'
 
 /** A restart waits this many times `node.stopSecondsMax` for the modules to stop, since exiting needs an operator. */
 const STOP_TIMEOUTS = 6
@@ -31,7 +33,7 @@ export class NodeSupervisor implements RunningNode, Restarts {
   readonly #startRun: StartRun
   readonly #directory: PinnedDirectory
   #config: Config
-  #context: ServingContext
+  #context: StartContext
   #run!: NodeRun
   /** The start or restart in progress. It never rejects. */
   #transition: Promise<unknown> = Promise.resolve()
@@ -43,7 +45,7 @@ export class NodeSupervisor implements RunningNode, Restarts {
   #acceptsOldCopy = false
   #onLeft = () => {}
 
-  constructor(config: Config, context: ServingContext, startRun: StartRun) {
+  constructor(config: Config, context: StartContext, startRun: StartRun) {
     this.#config = config
     this.#directory = new PinnedDirectory(context.dataPath)
     this.#context = { ...context, dataPath: this.#directory.path }

@@ -2,12 +2,12 @@ import { BackgroundTask, type When } from '../../base/scheduling/background-task
 import { identityOf } from '../../cluster/member-metadata.ts'
 import { isStateful } from '../../cluster/roles.ts'
 import type { UnderlayPort } from '../../cluster/underlay/index.ts'
+import { votersOf } from '../../data-dir/repair-plan.ts'
 import type { NodeId } from '../../domain/ids.ts'
 import { describeDamage } from '../../kv/engine/damage.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { RangeStats } from '../../kv/store/health/metrics.ts'
 import { RepairDriver, type RepairParts } from './driver.ts'
-import { votersOf } from './plan.ts'
 import type { StoreFiles } from './store-files.ts'
 
 const CHECK_MS = 2_000

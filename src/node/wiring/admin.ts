@@ -2,15 +2,16 @@ import { type Health, type HealthReason, healthFrom, STANDBY_PART } from '../../
 import type { NodeStatus } from '../../features/cluster/node-service/status.ts'
 import { serveNodeService } from '../../features/cluster/node-service/wiring.ts'
 import type { Replacement } from '../../features/cluster/replacement.ts'
+import { settingsStatus } from '../../features/config/agreed/wiring.ts'
 import { Rebalance } from '../../features/maintenance/rebalance.ts'
+import { connectionsOf, type NodeParts, redirectorOf } from '../../features/node-parts.ts'
 import { clusterBalancing, clusterTolerance } from '../../features/overview/placement.ts'
 import type { RangeAdminServices } from '../../features/ranges/routes.ts'
 import { createRangeAdminServices } from '../../features/ranges/wiring.ts'
 import { startTenantDeletion, type TenantDeletion } from '../../features/tenant/deletion/wiring.ts'
-import type { DiskPort, StatusPort } from '../ports.ts'
+import type { DiskPort } from '../../runtime/ports.ts'
+import type { StatusPort } from '../contract.ts'
 import { openReplacement } from './members.ts'
-import { connectionsOf, type NodeParts, redirectorOf } from './parts.ts'
-import { settingsStatus } from './settings.ts'
 
 /** The services with which operators and other nodes manage this node. */
 export interface NodeAdmin extends ReturnType<typeof serveNodeService> {
@@ -30,7 +31,7 @@ export function startAdmin(node: NodeParts, disk: DiskPort, endpoints: StatusPor
   const health = () => healthOf(node, [...endpoints.health(), ...replacement.health()])
   const status = () => endpoints.completeStatus(statusOf(node, health()))
   const rebalance = new Rebalance({
-    nodes: cluster.nodes,
+    nodes: node.nodeClient,
     members: cluster.members,
     redirector: redirectorOf(node),
     connections: () => connectionsOf(node),

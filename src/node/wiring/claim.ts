@@ -1,7 +1,7 @@
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { describeClaim } from '../../cluster/underlay/shell/event-log.ts'
+import { hasCurrentMetadata, type NodeParts } from '../../features/node-parts.ts'
 import type { Barrier } from '../../mqtt/index.ts'
-import { hasCurrentMetadata, type NodeParts } from './parts.ts'
 
 const CHECK_MS = 1_000
 const REJOINING = 'Refusing clients until this node has the metadata of the cluster that it has joined'

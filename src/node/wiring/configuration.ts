@@ -1,14 +1,14 @@
 import type { LoadedConfig } from '../../config/index.ts'
 import type { NodeAudit } from '../../features/audit/wiring.ts'
 import type { ServiceConfiguration } from '../../features/descriptor.ts'
+import type { NodeParts } from '../../features/node-parts.ts'
 import { startDefaultLifting, startPrefixCheck } from '../../features/tenant/wiring.ts'
 import { openConfiguredRoles } from '../../features/users/wiring.ts'
+import { reportOf } from '../../runtime/settings/report.ts'
 import { CONFIGURED_MS_MAX, PendingDefinitions } from '../pending-definitions.ts'
-import { reportOf } from '../settings/report.ts'
-import type { StoredSettings } from '../settings/stored-settings.ts'
+import type { StoredSettings } from '../stored-settings.ts'
 import type { NodeConnectors } from './connectors.ts'
 import { type ConfiguredFirstUser, startFirstUser } from './first-user.ts'
-import type { NodeParts } from './parts.ts'
 
 /** The parts of a node that store the definitions of its configuration file in the cluster. */
 export interface FollowedConfiguration {

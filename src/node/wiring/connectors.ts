@@ -9,10 +9,10 @@ import { DEFAULT_TENANT, type NodeId } from '../../domain/ids.ts'
 import { startConnectorStatus } from '../../features/connectors/wiring.ts'
 import type { ServiceConfiguration } from '../../features/descriptor.ts'
 import { ApiPublisher } from '../../features/messages/publisher.ts'
-import type { OutgoingTls } from '../certificates/outgoing.ts'
-import type { ClusterNode } from '../cluster-node.ts'
-import { httpEnvironment } from '../http-environment.ts'
-import type { NodeParts } from './parts.ts'
+import type { NodeParts } from '../../features/node-parts.ts'
+import { httpEnvironment } from '../../process/http-environment.ts'
+import type { OutgoingTls } from '../../runtime/certificates/outgoing.ts'
+import type { ClusterNode } from '../../runtime/cluster-node.ts'
 
 export interface NodeConnectors {
   manager: Pick<ConnectorManager, 'start' | 'stop'>

@@ -4,11 +4,11 @@ import { civilClock } from '../../base/time/civil-time.ts'
 import { usesAuth } from '../../config/auth-providers.ts'
 import type { Config } from '../../config/index.ts'
 import type { NodeAudit } from '../../features/audit/wiring.ts'
+import { FirstUserFile } from '../../features/config/agreed/first-user-file.ts'
+import type { NodeParts } from '../../features/node-parts.ts'
 import type { ApiCaller } from '../../rpc/access/api-access.ts'
 import type { AuditedCall } from '../../rpc/access/audit.ts'
 import { CONFIGURED_MS_MAX } from '../pending-definitions.ts'
-import { FirstUserFile } from '../settings/first-user-file.ts'
-import type { NodeParts } from './parts.ts'
 
 const FILE_CALLER: ApiCaller = { name: 'configuration file', role: 'admin', tenant: null }
 

@@ -1,10 +1,11 @@
 import type { MemberProfile, MemberRegistry } from '../../cluster/member-list.ts'
+import type { KnownNode } from '../../data-dir/address-book.ts'
+import type { SuccessionStore } from '../../data-dir/succession-file.ts'
 import type { NodeId } from '../../domain/ids.ts'
-import { ProfileWriter, storedProfile } from '../../features/cluster/profiles.ts'
-import { Replacement, type SuccessionStore } from '../../features/cluster/replacement.ts'
+import { Replacement } from '../../features/cluster/replacement.ts'
+import { hasCurrentMetadata, type NodeParts } from '../../features/node-parts.ts'
 import type { Decommissioner } from '../../features/ranges/decommission.ts'
-import type { KnownNode } from '../data-dir/address-book.ts'
-import { hasCurrentMetadata, type NodeParts } from './parts.ts'
+import { ProfileWriter, storedProfile } from '../../runtime/settings/profiles.ts'
 
 const RESPONSE_MS_MAX = 2_000
 
@@ -47,7 +48,7 @@ export function openReplacement(parts: NodeParts, store: SuccessionStore, decomm
     state: () => ranges.meta.state,
     isCurrent: () => hasCurrentMetadata(parts),
     responds: (id) =>
-      cluster.nodes.status(id, { deadlineMs: RESPONSE_MS_MAX }).then(
+      parts.nodeClient.status(id, { deadlineMs: RESPONSE_MS_MAX }).then(
         ({ hostId }) => hostId === id,
         () => false,
       ),

@@ -1,8 +1,8 @@
 import type { OidcLogins } from '../../auth/oidc/contract.ts'
 import { civilClock } from '../../base/time/civil-time.ts'
+import type { StorageParts } from '../../features/node-parts.ts'
+import { httpEnvironment } from '../../process/http-environment.ts'
 import { rateLimitedLogger } from '../../telemetry/rate-limited-logger.ts'
-import { httpEnvironment } from '../http-environment.ts'
-import type { StorageParts } from './parts.ts'
 
 /** Starts `api.oidc` if it is configured, and connects the gRPC services to it. The caller connects the HTTP API. */
 export async function startOidc(parts: StorageParts): Promise<OidcLogins | undefined> {

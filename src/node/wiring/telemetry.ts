@@ -1,11 +1,11 @@
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import type { Health } from '../../cluster/health.ts'
+import type { NodeParts } from '../../features/node-parts.ts'
+import { httpEnvironment } from '../../process/http-environment.ts'
 import { EventLoopDelay } from '../../telemetry/event-loop-delay.ts'
 import { InfluxPush } from '../../telemetry/influx.ts'
 import { MetricReader } from '../../telemetry/metric-reader.ts'
 import { SysPublisher } from '../../telemetry/sys-publisher.ts'
-import { httpEnvironment } from '../http-environment.ts'
-import type { NodeParts } from './parts.ts'
 
 export interface MetricsParts extends NodeParts {
   health(): Health
@@ -21,7 +21,7 @@ export function startMetrics(parts: MetricsParts): MetricSource {
   const sys = new SysPublisher({
     options: config.mqtt.sys,
     version,
-    nodes: cluster.nodes,
+    nodes: parts.nodeClient,
     router,
     hlc,
     clock,

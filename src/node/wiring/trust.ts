@@ -1,8 +1,8 @@
+import { TrustDigests } from '../../features/cluster/trust-digests.ts'
+import type { ConfigReloader } from '../../features/config/reloader.ts'
+import type { NodeParts } from '../../features/node-parts.ts'
 import type { Listener } from '../../mqtt/listener/contract.ts'
-import type { ConfigReloader } from '../reloader.ts'
-import { loadedTrust } from '../trust/loaded-trust.ts'
-import { TrustDigests } from '../trust/trust-digests.ts'
-import type { NodeParts } from './parts.ts'
+import { loadedTrust } from '../../runtime/trust/loaded-trust.ts'
 
 /** Starts comparing this node's trust with that of the others. A worker has its node's files, and publishes nothing. */
 export function startTrustDigests(

@@ -1,5 +1,5 @@
 import { StoredVerifiers } from '../../auth/passwords/stored-verifiers.ts'
-import type { NodeParts } from './parts.ts'
+import type { NodeParts } from '../../features/node-parts.ts'
 
 /** Gives the password checker the cluster's verifiers. Await it before the listeners open, so that the first login finds them. */
 export async function startVerifiers({

@@ -6,16 +6,16 @@
 import { BrokerError } from '../../base/errors.ts'
 import { sendListening } from '../../base/io/node-internals/ipc.ts'
 import type { Config } from '../../config/index.ts'
+import { openDataDirectory } from '../../data-dir/data-dir.ts'
 import type { AcceptedConnection, CreditedAccept, ServerHandle } from '../../mqtt/index.ts'
+import { version } from '../../process/version.ts'
+import type { WorkerCommand, WorkerMessage, WorkerStart } from '../../runtime/workers/messages.ts'
+import { SampleRecorder } from '../../runtime/workers/metrics.ts'
 import { createLogger, type LeveledLogger } from '../../telemetry/logging.ts'
 import { MetricReader } from '../../telemetry/metric-reader.ts'
 import type { RunningNode, WorkerControl } from '../contract.ts'
-import { openDataDirectory } from '../data-dir/data-dir.ts'
 import { paceGarbageCollection } from '../gc-pacing.ts'
 import { startNode } from '../index.ts'
-import { version } from '../version.ts'
-import type { WorkerCommand, WorkerMessage, WorkerStart } from './messages.ts'
-import { SampleRecorder } from './metrics.ts'
 
 type Handle = AcceptedConnection['handle']
 

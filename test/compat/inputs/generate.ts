@@ -1,5 +1,5 @@
 /** Generates the inputs that are tried on a release. */
-import type { AnyCommand } from '../../../src/cli/commander.ts'
+import type { AnyCommand } from '../../../src/command/commander.ts'
 import type { Input, Kind } from './readers.ts'
 
 const product = (...lists: string[][]): string[] =>

@@ -4,7 +4,7 @@
  */
 import { route, streamRoute } from '../../../src/api/define-route.ts'
 import { field, list, object, TEXT } from '../../../src/api/schema.ts'
-import { apiRequest } from '../../../src/cli/api-client.ts'
+import { apiRequest } from '../../../src/command/api-client.ts'
 import { call, usePoll } from '../../../src/console/api/index.ts'
 
 const RULE = object({ tag: TEXT, nodes: list(object({ node: TEXT })) })

@@ -1,8 +1,8 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { type AnyCommand, Command, type Option } from '../../../src/cli/commander.ts'
 import { inheritFlags } from '../../../src/cli/inherited-flags.ts'
 import { createProgram } from '../../../src/cli/program.ts'
+import { type AnyCommand, Command, type Option } from '../../../src/command/commander.ts'
 
 const program = createProgram(() => {})
 

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { rotateLogFile } from '../../../src/cli/log-file.ts'
-import { LOG_FILE, openDataDirectory } from '../../../src/node/data-dir/data-dir.ts'
+import { LOG_FILE, openDataDirectory } from '../../../src/data-dir/data-dir.ts'
 
 test('a full log is rotated without interrupting its writer, and one previous file is kept', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'flockmq-'))

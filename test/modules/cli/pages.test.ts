@@ -3,8 +3,8 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { expect, onTestFinished, test } from 'vitest'
-import { pageOrWholeList } from '../../../src/cli/definitions.ts'
-import { apiList, apiPages } from '../../../src/cli/pages.ts'
+import { pageOrWholeList } from '../../../src/command/definitions.ts'
+import { apiList, apiPages } from '../../../src/command/pages.ts'
 
 const NAMES = ['a', 'b', 'c', 'd', 'e']
 const FIRST = { to: 'list streams', query: { limit: 2 } }

@@ -67,7 +67,7 @@ test('commands end through exitAfterOutput', () => {
     'src/cli/bench/flags.ts',
     // A node must not wait for a blocked pipe.
     'src/cli/commands/start.ts',
-    'src/cli/exit.ts',
+    'src/command/exit.ts',
     'src/cli/node-commands.ts',
     // It calls `afterOutput` itself.
     'src/features/users/cli/import.ts',

@@ -1,9 +1,9 @@
 /** Generates the command reference in docs/cli.md. Run this file with `-u` to update the page. */
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { type AnyCommand, Command, Option } from '../../../src/cli/commander.ts'
-import { withNode } from '../../../src/cli/common-options.ts'
 import { createProgram } from '../../../src/cli/program.ts'
+import { type AnyCommand, Command, Option } from '../../../src/command/commander.ts'
+import { withNode } from '../../../src/command/common-options.ts'
 import { markdownNames, markdownTable, markdownText } from '../config/markdown.ts'
 
 const MARKER = '<!-- The rest of this page is generated'

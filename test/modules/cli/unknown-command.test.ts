@@ -1,9 +1,9 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
-import type { AnyCommand } from '../../../src/cli/commander.ts'
 import { run } from '../../../src/cli/index.ts'
 import { createProgram } from '../../../src/cli/program.ts'
 import { refuseUnknownCommand, SYNONYMS } from '../../../src/cli/unknown-command.ts'
-import { version } from '../../../src/node/version.ts'
+import type { AnyCommand } from '../../../src/command/commander.ts'
+import { version } from '../../../src/process/version.ts'
 
 async function flockmq(line: string, stream: 'stdout' | 'stderr'): Promise<[number, string]> {
   const write = vi.spyOn(process[stream], 'write').mockReturnValue(true)

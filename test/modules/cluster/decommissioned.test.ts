@@ -6,8 +6,8 @@ import { silentLogger } from '../../../src/base/logging.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
 import { MemberDirectory } from '../../../src/cluster/member-list.ts'
 import type { MemberState, UnderlayDriver } from '../../../src/cluster/underlay/index.ts'
+import { readAddresses, recordAddresses } from '../../../src/data-dir/address-book.ts'
 import type { MetaObserver } from '../../../src/kv/meta/index.ts'
-import { readAddresses, recordAddresses } from '../../../src/node/data-dir/address-book.ts'
 
 /** Returns the view of node `a`, in which `b`, its worker and `c` have the given state. */
 function gossip(state: MemberState): UnderlayDriver {

@@ -4,9 +4,9 @@ import { join } from 'node:path'
 import { Ajv2020 } from 'ajv/dist/2020.js'
 import { afterAll, describe, expect, test, vi } from 'vitest'
 import { parse } from 'yaml'
-import { readToken } from '../../../src/cli/target.ts'
+import { readToken } from '../../../src/command/target.ts'
 import { exampleFile, inspectConfig, jsonSchema, printConfig } from '../../../src/config/index.ts'
-import { apiTokens } from '../../../src/node/options.ts'
+import { apiTokens } from '../../../src/runtime/api-tokens.ts'
 
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-config-input-'))
 afterAll(() => rmSync(directory, { recursive: true }))

@@ -6,7 +6,7 @@ import { MASK } from '../../../src/base/text/redaction.ts'
 import { inspectConfig, printConfig } from '../../../src/config/index.ts'
 import { maskSecrets, parseDefinition, redactDefinition } from '../../../src/connectors/definition.ts'
 import { decodeRecord, encodeRecord } from '../../../src/connectors/manager/records.ts'
-import { checkFiles } from '../../../src/node/check-files.ts'
+import { checkFiles } from '../../../src/features/config/check-files.ts'
 
 const out = [{ filter: 'a/#' }]
 const HOOK = { type: 'http', url: 'http://127.0.0.1:1/in', out }

@@ -20,8 +20,8 @@ gates.push('notes')
 const { openOfflineEngine } = await import('../../../src/cli/commands/check.ts')
 const { run } = await import('../../../src/cli/index.ts')
 const { settingKey } = await import('../../../src/kv/meta/schema.ts')
-const { openExistingDataDirectory } = await import('../../../src/node/data-dir/data-dir.ts')
-const { hasStoredData } = await import('../../../src/node/has-data.ts')
+const { openExistingDataDirectory } = await import('../../../src/data-dir/data-dir.ts')
+const { hasStoredData } = await import('../../../src/features/has-data.ts')
 const { startBroker } = await import('../../support/broker.ts')
 
 const ROLES = ['read', 'operate', 'admin'] as const

@@ -3,7 +3,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, onTestFinished, test } from 'vitest'
 import { WebSocketServer } from 'ws'
-import { parseBrokerUrl } from '../../../src/cli/mqtt-connection.ts'
+import { parseBrokerUrl } from '../../../src/command/mqtt-connection.ts'
 import { formatAddress, hostAndPort, openSocket, parseAddress } from '../../../src/mqtt-client/transport.ts'
 
 test.each([

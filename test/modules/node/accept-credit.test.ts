@@ -10,7 +10,7 @@ import {
   type CreditHolder,
   PERIOD_POLLS,
   WINDOW_MIN,
-} from '../../../src/node/workers/accept-credit.ts'
+} from '../../../src/runtime/workers/accept-credit.ts'
 
 class Worker implements CreditHolder {
   load = 0

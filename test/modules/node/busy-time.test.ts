@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises'
 import { expect, test } from 'vitest'
-import { busyTime } from '../../../src/node/busy-time.ts'
+import { busyTime } from '../../../src/process/busy-time.ts'
 
 test('time in which the event loop cannot run counts as busy, although it uses no CPU', async () => {
   const busyMs = busyTime()

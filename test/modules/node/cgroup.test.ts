@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { loadConfig } from '../../../src/config/index.ts'
-import { cgroupCoresMax } from '../../../src/node/cgroup.ts'
-import { cgroupBytesMax } from '../../../src/node/memory-limits.ts'
+import { cgroupCoresMax } from '../../../src/process/cgroup.ts'
+import { cgroupBytesMax } from '../../../src/process/memory-limits.ts'
 
 const GROUPS = '/proc/self/cgroup'
 const MOUNTS = '/proc/self/mountinfo'

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
-import { ClockFile } from '../../../src/node/data-dir/clock-file.ts'
+import { ClockFile } from '../../../src/data-dir/clock-file.ts'
 
 const DAY_MS = 86_400_000
 let directory: string

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { UnderlayPort } from '../../../src/cluster/underlay/index.ts'
-import { waitForAdmission } from '../../../src/node/cluster-admission.ts'
+import { waitForAdmission } from '../../../src/runtime/cluster-admission.ts'
 
 /** Returns how long a node waits that sees `alive` live members, and is admitted after `admittedMs`. */
 async function waitMsOf(lonely: boolean, alive: number, admittedMs: number): Promise<number> {

@@ -14,14 +14,10 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
-import {
-  openDataDirectory,
-  openExistingDataDirectory,
-  prepareDataDirectory,
-} from '../../../src/node/data-dir/data-dir.ts'
-import { StoredIncarnations } from '../../../src/node/data-dir/incarnations.ts'
-import { acquireLock, findHolder } from '../../../src/node/data-dir/lock.ts'
-import { processStartTime } from '../../../src/node/data-dir/process-start-time.ts'
+import { openDataDirectory, openExistingDataDirectory, prepareDataDirectory } from '../../../src/data-dir/data-dir.ts'
+import { StoredIncarnations } from '../../../src/data-dir/incarnations.ts'
+import { acquireLock, findHolder } from '../../../src/data-dir/lock.ts'
+import { processStartTime } from '../../../src/data-dir/process-start-time.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'flockmq-folder-'))
 let count = 0

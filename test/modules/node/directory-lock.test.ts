@@ -3,8 +3,8 @@ import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync }
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, afterEach, describe, expect, test } from 'vitest'
-import { lockWithCommand } from '../../../src/node/data-dir/file-lock.ts'
-import { acquireLock, findHolder } from '../../../src/node/data-dir/lock.ts'
+import { lockWithCommand } from '../../../src/data-dir/file-lock.ts'
+import { acquireLock, findHolder } from '../../../src/data-dir/lock.ts'
 import { ANY_PORTS, endAll, runCli, spawnCli } from '../cli/run-cli.ts'
 
 /** Runs a command as a container does: as pid 1 of new PID and network namespaces. */

@@ -4,11 +4,11 @@ import { join } from 'node:path'
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { Config } from '../../../src/config/index.ts'
+import { openEngine, storePath } from '../../../src/data-dir/engine.ts'
 import type { NodeId } from '../../../src/domain/ids.ts'
 import { LmdbEngine } from '../../../src/kv/engine/lmdb/engine.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { RocksEngine } from '../../../src/kv/engine/rocksdb/engine.ts'
-import { openEngine, storePath } from '../../../src/node/engine.ts'
 
 afterEach(() => vi.unstubAllGlobals())
 

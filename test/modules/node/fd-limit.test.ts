@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { connectionsBeside, connectionsWithin, openFilesMax, storeFilesWithin } from '../../../src/node/fd-limit.ts'
+import { connectionsBeside, connectionsWithin, openFilesMax, storeFilesWithin } from '../../../src/process/fd-limit.ts'
 
 test.each([
   ['enough files', 1_048_576, 200_000, 200_000],

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { FIRST_USER_MARKER } from '../../../src/auth/builtin/first-user.ts'
 import { connectorInbox } from '../../../src/domain/connector-inbox.ts'
 import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
+import { hasStoredData } from '../../../src/features/has-data.ts'
 import { inboxStart } from '../../../src/inbox/index.ts'
 import {
   groupInbox,
@@ -16,7 +17,6 @@ import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import { engineReader } from '../../../src/kv/range/boundary.ts'
 import { applyRecordCommand } from '../../../src/kv/records/apply.ts'
 import type { RecordKey, RecordTable } from '../../../src/kv/records/index.ts'
-import { hasStoredData } from '../../../src/node/has-data.ts'
 import { headKey, SEGMENT_PART, segmentPartKey } from '../../../src/stream/store/schema.ts'
 
 test('node records do not count as user data, but a session does', async () => {

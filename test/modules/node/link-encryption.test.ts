@@ -2,8 +2,8 @@ import { expect, test } from 'vitest'
 import { metadataOf } from '../../../src/cluster/member-metadata.ts'
 import type { Address, UnderlayMember } from '../../../src/cluster/underlay/index.ts'
 import type { NodeId } from '../../../src/domain/ids.ts'
-import { announcedBy, encryptionStatus, isLocalConnection } from '../../../src/node/link-encryption.ts'
 import type { Protection } from '../../../src/rpc/protection.ts'
+import { announcedBy, encryptionStatus, isLocalConnection } from '../../../src/runtime/link-encryption.ts'
 
 const SECRET: Protection[] = ['secret', 'plain']
 

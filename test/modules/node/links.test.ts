@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
 import type { Address, UnderlayMember, UnderlayNotice, UnderlayPort } from '../../../src/cluster/underlay/index.ts'
 import type { NodeId } from '../../../src/domain/ids.ts'
-import { syncPeersWithMembership } from '../../../src/node/links.ts'
 import type { LinkKind, LinkState, Peers } from '../../../src/rpc/index.ts'
+import { syncPeersWithMembership } from '../../../src/runtime/links.ts'
 
 const id = (name: string) => name as NodeId
 

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import mqtt from 'mqtt'
 import { afterEach, expect, test } from 'vitest'
-import { cgroupBytesMax, oldGenerationBytesMax } from '../../../src/node/memory-limits.ts'
+import { cgroupBytesMax, oldGenerationBytesMax } from '../../../src/process/memory-limits.ts'
 import { until } from '../../support/wait.ts'
 import { ANY_PORTS, endAll, spawnCli } from '../cli/run-cli.ts'
 

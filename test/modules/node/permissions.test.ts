@@ -14,9 +14,9 @@ import { join, resolve } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { BrokerError, errorMessage } from '../../../src/base/errors.ts'
 import { ordinaryPathsInJson } from '../../../src/base/text/pinned-paths.ts'
-import { describeFailure } from '../../../src/cli/report-error.ts'
-import { readRecord } from '../../../src/node/data-dir/node-record.ts'
-import { PinnedDirectory } from '../../../src/node/data-dir/pinned-directory.ts'
+import { describeFailure } from '../../../src/command/report-error.ts'
+import { readRecord } from '../../../src/data-dir/node-record.ts'
+import { PinnedDirectory } from '../../../src/data-dir/pinned-directory.ts'
 import { ANY_PORTS, endAll, type RunOptions, runCli, spawnCli } from '../cli/run-cli.ts'
 
 const USER = 54_321

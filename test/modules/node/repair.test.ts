@@ -12,11 +12,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { SavedState } from '../../../src/cluster/underlay/shell/state-file.ts'
-import { emptyRecord, readRecord, writeRecord } from '../../../src/node/data-dir/node-record.ts'
-import { confirm, type DamageReport, decided, hasTurn, type RepairView } from '../../../src/node/repair/plan.ts'
+import { emptyRecord, readRecord, writeRecord } from '../../../src/data-dir/node-record.ts'
+import { confirm, type DamageReport, decided, hasTurn, type RepairView } from '../../../src/data-dir/repair-plan.ts'
+import { deleteReplaced, replacedStores, setAside, witnessStores } from '../../../src/data-dir/set-aside.ts'
+import { membershipFile, restoreSmallFiles } from '../../../src/data-dir/small-files.ts'
 import { mayResume } from '../../../src/node/repair/rollback.ts'
-import { deleteReplaced, replacedStores, setAside, witnessStores } from '../../../src/node/repair/set-aside.ts'
-import { membershipFile, restoreSmallFiles } from '../../../src/node/repair/small-files.ts'
 
 let data: string
 beforeEach(() => {

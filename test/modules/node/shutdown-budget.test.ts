@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { shutdownBudget } from '../../../src/node/shutdown-budget.ts'
+import { shutdownBudget } from '../../../src/runtime/shutdown-budget.ts'
 
 const WAITS = ['leaders', 'clients', 'records', 'services', 'links', 'plugins'] as const
 

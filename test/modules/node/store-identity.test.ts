@@ -4,10 +4,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { ordinaryPaths } from '../../../src/base/text/pinned-paths.ts'
-import { readFormat } from '../../../src/node/data-dir/data-dir.ts'
-import { emptyRecord, writeRecord } from '../../../src/node/data-dir/node-record.ts'
-import { isExchanged, PinnedDirectory } from '../../../src/node/data-dir/pinned-directory.ts'
-import { type Claims, disagreement } from '../../../src/node/repair/store-identity.ts'
+import { readFormat } from '../../../src/data-dir/data-dir.ts'
+import { emptyRecord, writeRecord } from '../../../src/data-dir/node-record.ts'
+import { isExchanged, PinnedDirectory } from '../../../src/data-dir/pinned-directory.ts'
+import { type Claims, disagreement } from '../../../src/data-dir/store-identity.ts'
 
 let root: string
 beforeEach(() => {

@@ -2,11 +2,11 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { expect, onTestFinished, test } from 'vitest'
 import { loadConfig } from '../../../src/config/index.ts'
-import { openDataDirectory } from '../../../src/node/data-dir/data-dir.ts'
+import { openDataDirectory } from '../../../src/data-dir/data-dir.ts'
+import { retiredWorkers, retireWorkers, workerPath } from '../../../src/data-dir/worker-directories.ts'
 import { loadEmbeddedConfig } from '../../../src/node/embedded/config.ts'
-import { workerConfig } from '../../../src/node/workers/config.ts'
-import { retiredWorkers, retireWorkers, workerPath } from '../../../src/node/workers/directories.ts'
-import { divideRequest } from '../../../src/node/workers/redirector.ts'
+import { workerConfig } from '../../../src/runtime/workers/config.ts'
+import { divideRequest } from '../../../src/runtime/workers/redirector.ts'
 
 function load(settings: string[], cores = 8, memoryBytes = 2 ** 33) {
   const machine = { hostName: 'test', memoryBytes, cores }

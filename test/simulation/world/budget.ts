@@ -1,6 +1,6 @@
 import type { ClientAuth } from '../../../src/auth/index.ts'
 import type { Batch, Engine } from '../../../src/kv/engine/engine.ts'
-import type { RangeLayer } from '../../../src/node/services.ts'
+import type { RangeLayer } from '../../../src/node/data-plane.ts'
 import type { SimulatedProcess, World } from '../simulator/world.ts'
 import { splitPackets } from './packets.ts'
 

@@ -9,7 +9,7 @@ import type { Metadata, UnderlayDriverOptions } from '../../../src/cluster/under
 import type { SavedState } from '../../../src/cluster/underlay/shell/state-file.ts'
 import type { TransportHandlers } from '../../../src/cluster/underlay/shell/transport.ts'
 import { type GossipTransport, UnderlayLoop } from '../../../src/cluster/underlay/underlay-loop.ts'
-import type { Gossip } from '../../../src/node/ports.ts'
+import type { Gossip } from '../../../src/runtime/ports.ts'
 import type { Machine } from './node.ts'
 import { notSimulated } from './setup.ts'
 import type { BrokerWorld } from './world.ts'

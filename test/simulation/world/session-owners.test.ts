@@ -12,7 +12,7 @@ import { BrokerWorld } from './world.ts'
 async function started(release: Parameters<typeof gatesOfRelease>[0], nodes: number): Promise<BrokerWorld> {
   // The released versions record nothing about the gate.
   const record = vi
-    .spyOn(await import('../../../src/features/tenant/prefix-gates.ts'), 'recordChecks')
+    .spyOn(await import('../../../src/runtime/settings/prefix-gates.ts'), 'recordChecks')
     .mockResolvedValue()
   onTestFinished(() => record.mockRestore())
   const it = new BrokerWorld({ seed: 1, nodes, gates: gatesOfRelease(release) })

@@ -3,9 +3,9 @@
  * they were deleted in its cluster, and the unchanged configuration must not bring them back.
  */
 
-import { apiRequestTo } from '../../../cli/api-client.ts'
-import type { FlagsOf } from '../../../cli/commander.ts'
-import type { Target } from '../../../cli/target.ts'
+import { apiRequestTo } from '../../../command/api-client.ts'
+import type { FlagsOf } from '../../../command/commander.ts'
+import type { Target } from '../../../command/target.ts'
 import { toStoredRow } from '../../users/backup/networks.ts'
 import { type BackupHeader, type BackupRecord, named } from '../format/index.ts'
 import type { ConfiguredRow, RestoreReport } from '../restore/report.ts'

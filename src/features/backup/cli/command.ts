@@ -1,4 +1,4 @@
-import type { Command, Finish } from '../../../cli/commander.ts'
+import type { Command, Finish } from '../../../command/commander.ts'
 import { declareBackup, declareRestore, declareSalvage } from './declaration.ts'
 
 /** Adds `backup`, `restore` and `salvage`. Their code is imported only when they run, so that other commands start without protobuf. */

@@ -1,6 +1,6 @@
-import { type Command, Option } from '../../../cli/commander.ts'
-import { collect, examples, integerFrom, withNode } from '../../../cli/common-options.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+import { type Command, Option } from '../../../command/commander.ts'
+import { collect, examples, integerFrom, withNode } from '../../../command/common-options.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 
 export function declareBackup(program: Command) {
   const command = withNode(topCommand(program, 'backup', 'Backup', 10))

@@ -3,7 +3,7 @@ import { mkdir, readdir, rm, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { describeFileError } from '../../../base/io/text-file.ts'
 import { formatUnixMs } from '../../../base/time/clock.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
+import { CommandError, EXIT } from '../../../command/exit.ts'
 import type { BackupHeader } from '../format/index.ts'
 import { damageOf, describeReadError, headerOf } from './stored.ts'
 

@@ -3,9 +3,9 @@ import type { Problem } from '../../../api/problems.ts'
 import { errorMessage } from '../../../base/errors.ts'
 import { readBounded } from '../../../base/io/bounded-read.ts'
 import { isLoopback } from '../../../base/net/loopback.ts'
-import { apiRequestTo, openApiStream } from '../../../cli/api-client.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
-import type { Target } from '../../../cli/target.ts'
+import { apiRequestTo, openApiStream } from '../../../command/api-client.ts'
+import { CommandError, EXIT } from '../../../command/exit.ts'
+import type { Target } from '../../../command/target.ts'
 import { type BackupPage, decodePage, ORIGIN_HEADERS } from '../pages.ts'
 
 export interface PageClientOptions {

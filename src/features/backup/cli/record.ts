@@ -2,10 +2,10 @@
 
 import type { Problem } from '../../../api/problems.ts'
 import { errorMessage } from '../../../base/errors.ts'
-import { apiRequestTo } from '../../../cli/api-client.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { printFailure } from '../../../cli/report-error.ts'
-import type { Target } from '../../../cli/target.ts'
+import { apiRequestTo } from '../../../command/api-client.ts'
+import { CommandError, EXIT } from '../../../command/exit.ts'
+import { printFailure } from '../../../command/report-error.ts'
+import type { Target } from '../../../command/target.ts'
 import type { BackupHeader } from '../format/index.ts'
 
 const ATTEMPT_MS_MAX = 5_000

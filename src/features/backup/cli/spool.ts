@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { BrokerError } from '../../../base/errors.ts'
 import { describeFileError } from '../../../base/io/text-file.ts'
-import { formatBytes } from '../../../cli/table.ts'
+import { formatBytes } from '../../../command/table.ts'
 import { BLOCK_BYTES } from '../format/index.ts'
 
 export interface Spool {

@@ -1,4 +1,4 @@
-import { formatBytes, formatTable } from '../../../cli/table.ts'
+import { formatBytes, formatTable } from '../../../command/table.ts'
 import type { BackupHeader, BackupProgress, BackupSummary, RecordFormat, RecordType } from '../format/index.ts'
 import type { BackupContents } from '../scope.ts'
 

@@ -1,10 +1,10 @@
 /** Decides which of a backup's tenants a restore brings back, suspends or leaves out, and reports that. */
 
 import type { Problem } from '../../../api/problems.ts'
-import { apiRequestTo } from '../../../cli/api-client.ts'
-import type { FlagsOf } from '../../../cli/commander.ts'
-import { printFailure } from '../../../cli/report-error.ts'
-import type { Target } from '../../../cli/target.ts'
+import { apiRequestTo } from '../../../command/api-client.ts'
+import type { FlagsOf } from '../../../command/commander.ts'
+import { printFailure } from '../../../command/report-error.ts'
+import type { Target } from '../../../command/target.ts'
 import { decodeState, STATE_SECTION } from '../../tenant/state-records.ts'
 import type { BackupHeader, BackupRecord, RecordFormat } from '../format/index.ts'
 import { type BackupTenant, OWNER_TENANTS_MAX } from '../restore/owners.ts'

@@ -1,4 +1,4 @@
-import type { Command, Finish } from '../../../cli/commander.ts'
+import type { Command, Finish } from '../../../command/commander.ts'
 import { addRevoke } from '../../bans/cli/revoke.ts'
 import { declareCerts } from './declaration.ts'
 

@@ -1,7 +1,7 @@
-import type { Command } from '../../../cli/commander.ts'
-import { collect, examples, integerBetween } from '../../../cli/common-options.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
-import { EXACT } from '../../../cli/typed-names.ts'
+import type { Command } from '../../../command/commander.ts'
+import { collect, examples, integerBetween } from '../../../command/common-options.ts'
+import { topCommand } from '../../../command/top-commands.ts'
+import { EXACT } from '../../../command/typed-names.ts'
 import { VALID_DAYS } from '../pki/validity.ts'
 import { CERTIFICATE_FILES } from './file-names.ts'
 

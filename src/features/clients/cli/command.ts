@@ -1,8 +1,8 @@
 import type { Problem } from '../../../api/problems.ts'
 import type { Input, Result } from '../../../api-client/client.ts'
 import { escapeLines } from '../../../base/text/escape.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../command/commander.ts'
 import {
   examples,
   integerFrom,
@@ -10,13 +10,13 @@ import {
   WATCH,
   withTenant,
   withTenantTitle,
-} from '../../../cli/common-options.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { show, type WatchFlags, watch } from '../../../cli/output.ts'
-import { apiList, apiPages, silentNodesOf } from '../../../cli/pages.ts'
-import { printFailure } from '../../../cli/report-error.ts'
-import { formatLine, formatUnreachableNodes } from '../../../cli/table.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+} from '../../../command/common-options.ts'
+import { CommandError, EXIT } from '../../../command/exit.ts'
+import { show, type WatchFlags, watch } from '../../../command/output.ts'
+import { apiList, apiPages, silentNodesOf } from '../../../command/pages.ts'
+import { printFailure } from '../../../command/report-error.ts'
+import { formatLine, formatUnreachableNodes } from '../../../command/table.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 import { formatClientEvents, type RecentEvent } from '../../events/cli/tables.ts'
 import { addSubscriptions, fetchSubscriptions } from './subscriptions.ts'
 import { formatSession, formatSessions, formatSubscriptions, type SessionList } from './tables.ts'

@@ -6,7 +6,7 @@ import {
   formatNumber,
   formatTable,
   formatUnreachableNodes,
-} from '../../../cli/table.ts'
+} from '../../../command/table.ts'
 import { markStray } from '../../../domain/stray-characters.ts'
 
 export type SessionList = Result<'GET /tenants/{tenant}/sessions'>

@@ -1,6 +1,6 @@
-import type { Command, Finish } from '../../../cli/commander.ts'
-import { examples, WATCH, withNode } from '../../../cli/common-options.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+import type { Command, Finish } from '../../../command/commander.ts'
+import { examples, WATCH, withNode } from '../../../command/common-options.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 import { members, showMember } from './members.ts'
 import { services } from './services.ts'
 

@@ -1,11 +1,11 @@
 import type { Result } from '../../../api-client/client.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import { formatDetails } from '../../../cli/commands/stop-status.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { type ShowFlags, show, type WatchFlags, watch } from '../../../cli/output.ts'
-import { formatAge, formatLine, formatTable } from '../../../cli/table.ts'
 import { ID_PREFIX_LENGTH, resolveMembers } from '../../../cluster/resolve-member.ts'
 import { shownState } from '../../../cluster/underlay/core/member.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import { CommandError, EXIT } from '../../../command/exit.ts'
+import { type ShowFlags, show, type WatchFlags, watch } from '../../../command/output.ts'
+import { formatAge, formatLine, formatTable } from '../../../command/table.ts'
+import { formatDetails } from './status-details.ts'
 
 type MemberList = Result<'GET /members'>
 type Member = MemberList['members'][number]

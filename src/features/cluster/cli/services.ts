@@ -1,8 +1,8 @@
 import type { Result } from '../../../api-client/client.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import { EXIT } from '../../../cli/exit.ts'
-import { type WatchFlags, watch } from '../../../cli/output.ts'
-import { formatTable } from '../../../cli/table.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import { EXIT } from '../../../command/exit.ts'
+import { type WatchFlags, watch } from '../../../command/output.ts'
+import { formatTable } from '../../../command/table.ts'
 
 type ServiceInstance = Result<'GET /services'>['services'][string][number]
 

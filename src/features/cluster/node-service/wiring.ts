@@ -1,9 +1,9 @@
-import type { NodeParts } from '../../../node/wiring/parts.ts'
 import { collectNodeStats, type NodeStats, sumOf } from '../../../telemetry/node-stats.ts'
 import type { Drain } from '../../maintenance/drain.ts'
 import type { LogLevels } from '../../maintenance/log-levels.ts'
 import type { Rebalance } from '../../maintenance/rebalance.ts'
 import { createMaintenance } from '../../maintenance/wiring.ts'
+import type { NodeParts } from '../../node-parts.ts'
 import type { RangeAdminServices } from '../../ranges/routes.ts'
 import { localShares } from '../../tenant/full-quotas.ts'
 import { QuotaAdmin } from '../../tenant/quota-admin.ts'
@@ -28,7 +28,7 @@ export function serveNodeService(parts: NodeServiceParts): {
   const { collector, rangeAdmin, names } = parts.rangeAdmin
   const { quotas, settings, events } = plugins
   const { traffic, retain } = services.parts
-  const { nodes } = cluster
+  const nodes = parts.nodeClient
   const { logLevels, drain } = createMaintenance(parts, (node) => rebalance.redirectTargetsFor(node))
   const startedMs = clock.monotonic()
   const statistics = () => {

@@ -1,17 +1,17 @@
 import type { Result } from '../../../api-client/client.ts'
 import { escapeLines } from '../../../base/text/escape.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
-import { examples, withConfig, withNode } from '../../../cli/common-options.ts'
-import { EXIT } from '../../../cli/exit.ts'
-import { inspectFlags, launchOf, loadFlags } from '../../../cli/load-config.ts'
-import { type ShowFlags, show } from '../../../cli/output.ts'
-import { printFailure, printWarnings } from '../../../cli/report-error.ts'
-import { formatJson } from '../../../cli/table.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../command/commander.ts'
+import { examples, withConfig, withNode } from '../../../command/common-options.ts'
+import { EXIT } from '../../../command/exit.ts'
+import { inspectFlags, launchOf, loadFlags } from '../../../command/load-config.ts'
+import { type ShowFlags, show } from '../../../command/output.ts'
+import { printFailure, printWarnings } from '../../../command/report-error.ts'
+import { formatJson } from '../../../command/table.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 import { findAccessNotes } from '../../../config/access-notes.ts'
 import { exampleFile, jsonSchema, printConfig } from '../../../config/index.ts'
-import { TOKEN_FILE } from '../../../node/data-dir/token-file.ts'
+import { TOKEN_FILE } from '../../../data-dir/token-file.ts'
 
 type ReloadResult = Result<'POST /config/reload'>
 
@@ -84,8 +84,8 @@ async function configCheck(flags: FlagsOf<typeof addConfig, 'check'>): Promise<n
   const loaded = inspectFlags(flags)
   const { config, problems, warnings, knowsDataDirectory } = loaded
   if (flags.files) {
-    const { checkDataDirectory, checkFiles } = await import('../../../node/check-files.ts')
-    const { checkStored } = await import('../../../node/check-stored.ts')
+    const { checkDataDirectory, checkFiles } = await import('../check-files.ts')
+    const { checkStored } = await import('../check-stored.ts')
     if (knowsDataDirectory) problems.push(...(await checkDataDirectory(config.node.data)))
     if (problems.length === 0) problems.push(...(await checkStored(loaded, launchOf(flags), warnings)))
     problems.push(...(await checkFiles(config, warnings)))

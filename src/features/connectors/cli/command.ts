@@ -1,5 +1,5 @@
-import { apiRequest } from '../../../cli/api-client.ts'
-import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../command/commander.ts'
 import {
   examples,
   type TenantFlags,
@@ -7,13 +7,13 @@ import {
   WATCH,
   withTenant,
   withTenantChoice,
-} from '../../../cli/common-options.ts'
-import { CHANGE_MS_MAX, listDefinitions } from '../../../cli/definitions.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { show, type WatchFlags, watch } from '../../../cli/output.ts'
-import { confirmLoss } from '../../../cli/prompt.ts'
-import { formatLine } from '../../../cli/table.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+} from '../../../command/common-options.ts'
+import { CHANGE_MS_MAX, listDefinitions } from '../../../command/definitions.ts'
+import { CommandError, EXIT } from '../../../command/exit.ts'
+import { show, type WatchFlags, watch } from '../../../command/output.ts'
+import { confirmLoss } from '../../../command/prompt.ts'
+import { formatLine } from '../../../command/table.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 import { KIND_LABELS } from '../../../connectors/kinds.ts'
 import { addDeadLetters } from '../../dead-letters/cli/dead-letters.ts'
 import { readDefinition } from './file.ts'

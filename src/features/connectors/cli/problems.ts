@@ -1,7 +1,7 @@
 /** Shows the connectors that deliver nothing, for `flockmq status` and `queues`. */
 import type { Result } from '../../../api-client/client.ts'
 import { counted, shortened } from '../../../base/text/phrases.ts'
-import { formatLine } from '../../../cli/table.ts'
+import { formatLine } from '../../../command/table.ts'
 import { isConnectorDown } from '../../../domain/connector-health.ts'
 
 type ConnectorList = Result<'GET /connectors'>

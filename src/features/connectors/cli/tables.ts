@@ -1,6 +1,6 @@
 import type { Result } from '../../../api-client/client.ts'
 import { yaml } from '../../../base/io/libraries.ts'
-import { formatAge, formatBytes, formatLine, formatTable, formatUnreachableNodes } from '../../../cli/table.ts'
+import { formatAge, formatBytes, formatLine, formatTable, formatUnreachableNodes } from '../../../command/table.ts'
 
 export type ConnectorList = Result<'GET /connectors'>
 type ConnectorInfo = ConnectorList['connectors'][number]

@@ -1,6 +1,6 @@
 import type { DeadLetterPage, DeadLetterPath, TypedPath } from '../../../api-client/client.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import type { AnyCommand, Finish } from '../../../cli/commander.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import type { AnyCommand, Finish } from '../../../command/commander.ts'
 import {
   examples,
   integerBetween,
@@ -8,12 +8,12 @@ import {
   type TenantFlags,
   tenantVerbsOf,
   YES,
-} from '../../../cli/common-options.ts'
-import { CHANGE_MS_MAX } from '../../../cli/definitions.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { show } from '../../../cli/output.ts'
-import { confirmLoss } from '../../../cli/prompt.ts'
-import { formatLine } from '../../../cli/table.ts'
+} from '../../../command/common-options.ts'
+import { CHANGE_MS_MAX } from '../../../command/definitions.ts'
+import { CommandError, EXIT } from '../../../command/exit.ts'
+import { show } from '../../../command/output.ts'
+import { confirmLoss } from '../../../command/prompt.ts'
+import { formatLine } from '../../../command/table.ts'
 import { formatDeadLetterCount } from '../../queues/cli/problems.ts'
 import { formatDeadLetters } from './tables.ts'
 

@@ -1,5 +1,5 @@
 import type { DeadLetterPage } from '../../../api-client/client.ts'
-import { formatAge, formatTable } from '../../../cli/table.ts'
+import { formatAge, formatTable } from '../../../command/table.ts'
 import { markStray } from '../../../domain/stray-characters.ts'
 import { formatPreview } from '../../queues/cli/tables.ts'
 

@@ -1,9 +1,9 @@
 import type { Result } from '../../../api-client/client.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import { type TenantFlags, withTenantTitle } from '../../../cli/common-options.ts'
-import { EXIT } from '../../../cli/exit.ts'
-import { type WatchFlags, watch } from '../../../cli/output.ts'
-import { formatBytes, formatLine, formatTable, formatUnreachableNodes } from '../../../cli/table.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import { type TenantFlags, withTenantTitle } from '../../../command/common-options.ts'
+import { EXIT } from '../../../command/exit.ts'
+import { type WatchFlags, watch } from '../../../command/output.ts'
+import { formatBytes, formatLine, formatTable, formatUnreachableNodes } from '../../../command/table.ts'
 import { describeEffect } from '../../../domain/rule-effects.ts'
 
 type Explanation = Result<'GET /tenants/{tenant}/explain'>

@@ -1,11 +1,11 @@
 import type { Result } from '../../../api-client/client.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
-import { examples, integerFrom, WATCH, withNode } from '../../../cli/common-options.ts'
-import { EXIT } from '../../../cli/exit.ts'
-import { watch } from '../../../cli/output.ts'
-import { formatBytes, formatTable, formatUnreachableNodes } from '../../../cli/table.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../command/commander.ts'
+import { examples, integerFrom, WATCH, withNode } from '../../../command/common-options.ts'
+import { EXIT } from '../../../command/exit.ts'
+import { watch } from '../../../command/output.ts'
+import { formatBytes, formatTable, formatUnreachableNodes } from '../../../command/table.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 
 type Top = Result<'GET /top'>
 

@@ -1,4 +1,4 @@
-import type { Command, Finish } from '../../../cli/commander.ts'
+import type { Command, Finish } from '../../../command/commander.ts'
 import { declareDoctor } from './declaration.ts'
 
 /** Adds `flockmq doctor`, whose code is imported only when it runs. */

@@ -1,6 +1,6 @@
-import { type Command, Option } from '../../../cli/commander.ts'
-import { collect, examples, withNode } from '../../../cli/common-options.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+import { type Command, Option } from '../../../command/commander.ts'
+import { collect, examples, withNode } from '../../../command/common-options.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 
 export function declareDoctor(program: Command) {
   const seed = new Option('--seed <host:port>', 'for a stopped node: a seed to probe, as for start; may be repeated')

@@ -1,5 +1,5 @@
 import { counted } from '../../../base/text/phrases.ts'
-import { formatLine } from '../../../cli/table.ts'
+import { formatLine } from '../../../command/table.ts'
 import { largestBacklogs, type SizedConnector } from '../../../domain/largest-backlogs.ts'
 import { formatLargest } from '../../queues/cli/problems.ts'
 import { formatSpace } from '../../space/cli/format.ts'

@@ -1,5 +1,5 @@
 import type { Result } from '../../../api-client/client.ts'
-import { formatAge, formatLine, formatTable } from '../../../cli/table.ts'
+import { formatAge, formatLine, formatTable } from '../../../command/table.ts'
 import { describeEvent } from '../../../events/describe.ts'
 
 export type RecentEvent = Result<'GET /events'>['events'][number]

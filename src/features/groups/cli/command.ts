@@ -1,6 +1,13 @@
-import { apiRequest } from '../../../cli/api-client.ts'
-import { type Command, type Finish, type FlagsOf, Option } from '../../../cli/commander.ts'
-import { examples, integerBetween, type TenantCommand, tenantVerbsOf, WATCH, YES } from '../../../cli/common-options.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import { type Command, type Finish, type FlagsOf, Option } from '../../../command/commander.ts'
+import {
+  examples,
+  integerBetween,
+  type TenantCommand,
+  tenantVerbsOf,
+  WATCH,
+  YES,
+} from '../../../command/common-options.ts'
 import {
   CHANGE_MS_MAX,
   type ListFlags,
@@ -10,13 +17,13 @@ import {
   requireChange,
   showDefinition,
   withListOptions,
-} from '../../../cli/definitions.ts'
-import { show } from '../../../cli/output.ts'
-import { apiList } from '../../../cli/pages.ts'
-import { confirmLoss } from '../../../cli/prompt.ts'
-import { formatLine } from '../../../cli/table.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
-import { EXACT } from '../../../cli/typed-names.ts'
+} from '../../../command/definitions.ts'
+import { show } from '../../../command/output.ts'
+import { apiList } from '../../../command/pages.ts'
+import { confirmLoss } from '../../../command/prompt.ts'
+import { formatLine } from '../../../command/table.ts'
+import { topCommand } from '../../../command/top-commands.ts'
+import { EXACT } from '../../../command/typed-names.ts'
 import { GROUP_OPTIONS } from '../../../groups/definition.ts'
 import { addDeadLetters } from '../../dead-letters/cli/dead-letters.ts'
 import { fetchGroup, HELP } from './requests.ts'

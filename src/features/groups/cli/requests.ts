@@ -1,6 +1,6 @@
 import type { Result } from '../../../api-client/client.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import type { TenantFlags } from '../../../cli/common-options.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import type { TenantFlags } from '../../../command/common-options.ts'
 
 export type Group = Result<'GET /tenants/{tenant}/declared-groups/{name}'>
 export type GroupList = Pick<Result<'GET /declared-groups'>, 'groups'>

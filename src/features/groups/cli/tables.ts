@@ -1,5 +1,5 @@
-import { formatBytes, formatLine, formatTable } from '../../../cli/table.ts'
-import { formatWarnings } from '../../../cli/typed-names.ts'
+import { formatBytes, formatLine, formatTable } from '../../../command/table.ts'
+import { formatWarnings } from '../../../command/typed-names.ts'
 import { markStray } from '../../../domain/stray-characters.ts'
 import { formatDeadLetterCount, formatState } from '../../queues/cli/problems.ts'
 import { formatMessageCount, formatOldest, formatQueue } from '../../queues/cli/tables.ts'

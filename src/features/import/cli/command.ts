@@ -1,4 +1,4 @@
-import type { Command, Finish } from '../../../cli/commander.ts'
+import type { Command, Finish } from '../../../command/commander.ts'
 import { declareImport } from './declaration.ts'
 
 /** Adds `flockmq import`, whose code is imported only when it runs. */

@@ -1,6 +1,6 @@
-import type { Command } from '../../../cli/commander.ts'
-import { examples } from '../../../cli/common-options.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+import type { Command } from '../../../command/commander.ts'
+import { examples } from '../../../command/common-options.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 
 export function declareImport(program: Command) {
   const parent = topCommand(program, 'import', 'Configuration and help', 30)

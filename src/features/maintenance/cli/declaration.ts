@@ -1,6 +1,6 @@
-import type { Command } from '../../../cli/commander.ts'
-import { examples, withNode } from '../../../cli/common-options.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+import type { Command } from '../../../command/commander.ts'
+import { examples, withNode } from '../../../command/common-options.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 
 export function declareSafeToStop(program: Command) {
   return withNode(topCommand(program, 'safe-to-stop', 'Node', 90))

@@ -1,12 +1,12 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Result } from '../../../api-client/client.ts'
 import { systemClock } from '../../../base/time/clock.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
-import { examples, integerFrom, withNode } from '../../../cli/common-options.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { formatTable } from '../../../cli/table.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../command/commander.ts'
+import { examples, integerFrom, withNode } from '../../../command/common-options.ts'
+import { CommandError, EXIT } from '../../../command/exit.ts'
+import { formatTable } from '../../../command/table.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 import { NoResponse, untilKnown } from '../../../rpc/no-response.ts'
 
 type RebalanceInfo = Result<'GET /rebalance'>

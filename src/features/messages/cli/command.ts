@@ -1,4 +1,4 @@
-import type { Command, Finish } from '../../../cli/commander.ts'
+import type { Command, Finish } from '../../../command/commander.ts'
 import { declarePub, declareRequest, declareSub } from './declaration.ts'
 
 /** Adds `pub`, `sub` and `request`. The MQTT client is imported only when they run, so that other commands start faster. */

@@ -1,7 +1,14 @@
 import { REQUEST_SECONDS } from '../../../api/request-timeout.ts'
-import { type Command, InvalidArgumentError, Option } from '../../../cli/commander.ts'
-import { collect, examples, integerFrom, parseQos, withMqttClient, withTenant } from '../../../cli/common-options.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+import { type Command, InvalidArgumentError, Option } from '../../../command/commander.ts'
+import {
+  collect,
+  examples,
+  integerFrom,
+  parseQos,
+  withMqttClient,
+  withTenant,
+} from '../../../command/common-options.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 
 export function declarePub(program: Command) {
   return withMqttClient(topCommand(program, 'pub', 'Messages', 10))

@@ -1,11 +1,11 @@
 /** `pub` and `sub` over the HTTP API, for users who have an API token instead of MQTT credentials. */
 
 import type { Body, Result } from '../../../api-client/client.ts'
-import { apiRequestTo, eventsOf, openApiStream } from '../../../cli/api-client.ts'
-import { findTarget } from '../../../cli/default-ports.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
-import type { ClientFlags } from '../../../cli/mqtt-connection.ts'
-import { apiUrlOf, type Target } from '../../../cli/target.ts'
+import { apiRequestTo, eventsOf, openApiStream } from '../../../command/api-client.ts'
+import { findTarget } from '../../../command/default-ports.ts'
+import { CommandError, EXIT } from '../../../command/exit.ts'
+import type { ClientFlags } from '../../../command/mqtt-connection.ts'
+import { apiUrlOf, type Target } from '../../../command/target.ts'
 import { PUBLISH_CALL_MS_MAX } from '../../../domain/broadcast.ts'
 import { DEFAULT_TENANT } from '../../../domain/ids.ts'
 

@@ -1,12 +1,18 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Result } from '../../../api-client/client.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import { type Command, type Finish, type FlagsOf, Option } from '../../../cli/commander.ts'
-import { examples, integerFrom, type TenantFlags, withTenant, withTenantTitle } from '../../../cli/common-options.ts'
-import { show } from '../../../cli/output.ts'
-import { apiPages } from '../../../cli/pages.ts'
-import { formatAge, formatTable } from '../../../cli/table.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import { type Command, type Finish, type FlagsOf, Option } from '../../../command/commander.ts'
+import {
+  examples,
+  integerFrom,
+  type TenantFlags,
+  withTenant,
+  withTenantTitle,
+} from '../../../command/common-options.ts'
+import { show } from '../../../command/output.ts'
+import { apiPages } from '../../../command/pages.ts'
+import { formatAge, formatTable } from '../../../command/table.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 
 type Page = Result<'GET /tenants/{tenant}/presence'>
 type Counts = Result<'GET /tenants/{tenant}/presence-counts'>

@@ -1,7 +1,7 @@
 /** Shows the queues that need an operator, for `flockmq status`, `queues` and `groups`. */
 import type { Result } from '../../../api-client/client.ts'
 import { counted } from '../../../base/text/phrases.ts'
-import { formatAge, formatBytes, formatLine } from '../../../cli/table.ts'
+import { formatAge, formatBytes, formatLine } from '../../../command/table.ts'
 import { parseDeadLetterQueueName } from '../../../domain/dead-letter-inbox.ts'
 import type { LargeBacklog } from '../../../domain/largest-backlogs.ts'
 import { spaceRemedy } from '../../../domain/space-ceiling.ts'

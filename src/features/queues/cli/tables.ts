@@ -7,7 +7,7 @@ import {
   formatNumber,
   formatTable,
   formatUnreachableNodes,
-} from '../../../cli/table.ts'
+} from '../../../command/table.ts'
 import { markStray } from '../../../domain/stray-characters.ts'
 import { describeProblems, formatState } from './problems.ts'
 

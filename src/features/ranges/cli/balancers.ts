@@ -1,7 +1,7 @@
 import type { Result } from '../../../api-client/client.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import { type ShowFlags, show } from '../../../cli/output.ts'
-import { formatTable } from '../../../cli/table.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import { type ShowFlags, show } from '../../../command/output.ts'
+import { formatTable } from '../../../command/table.ts'
 
 type BalancerList = Result<'GET /balancers'>
 type RuleInfo = BalancerList['rules'][number]

@@ -1,11 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Result } from '../../../api-client/client.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
-import { examples, withNode } from '../../../cli/common-options.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { formatLine } from '../../../cli/table.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../command/commander.ts'
+import { examples, withNode } from '../../../command/common-options.ts'
+import { CommandError, EXIT } from '../../../command/exit.ts'
+import { formatLine } from '../../../command/table.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 import { refusalOf } from '../decommission.ts'
 
 type DecommissionInfo = Result<'GET /decommission/{node}'>

@@ -1,10 +1,10 @@
 import type { Result } from '../../../api-client/client.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import type { Command, Finish } from '../../../cli/commander.ts'
-import { examples, withNode } from '../../../cli/common-options.ts'
-import { type ShowFlags, show } from '../../../cli/output.ts'
-import { formatTable } from '../../../cli/table.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import type { Command, Finish } from '../../../command/commander.ts'
+import { examples, withNode } from '../../../command/common-options.ts'
+import { type ShowFlags, show } from '../../../command/output.ts'
+import { formatTable } from '../../../command/table.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 
 type GateList = Result<'GET /gates'>
 

@@ -1,10 +1,10 @@
 import type { Result } from '../../../api-client/client.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import type { Command, Finish, FlagsOf } from '../../../cli/commander.ts'
-import { examples, integerFrom, parseQos, type TenantFlags, withTenant } from '../../../cli/common-options.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { show } from '../../../cli/output.ts'
-import { apiList, apiPages } from '../../../cli/pages.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import type { Command, Finish, FlagsOf } from '../../../command/commander.ts'
+import { examples, integerFrom, parseQos, type TenantFlags, withTenant } from '../../../command/common-options.ts'
+import { CommandError, EXIT } from '../../../command/exit.ts'
+import { show } from '../../../command/output.ts'
+import { apiList, apiPages } from '../../../command/pages.ts'
 import {
   formatAge,
   formatBytes,
@@ -13,8 +13,8 @@ import {
   formatPayload,
   formatTable,
   payloadOf,
-} from '../../../cli/table.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+} from '../../../command/table.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 
 type MessageOutput = Result<'GET /tenants/{tenant}/retained'>['messages'][number]
 

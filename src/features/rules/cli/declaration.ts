@@ -1,4 +1,4 @@
-import { type Command, type FlagsOf, Option } from '../../../cli/commander.ts'
+import { type Command, type FlagsOf, Option } from '../../../command/commander.ts'
 import {
   collect,
   examples,
@@ -8,8 +8,8 @@ import {
   tenantVerbsOf,
   WATCH,
   YES,
-} from '../../../cli/common-options.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+} from '../../../command/common-options.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 import type { QoS } from '../../../domain/message.ts'
 
 /** The flags of a subcommand. */

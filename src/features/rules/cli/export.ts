@@ -1,8 +1,8 @@
 import { yaml } from '../../../base/io/libraries.ts'
 import { escapeJson } from '../../../base/text/escape.ts'
-import type { TenantFlags } from '../../../cli/common-options.ts'
-import { show } from '../../../cli/output.ts'
-import { printFailure } from '../../../cli/report-error.ts'
+import type { TenantFlags } from '../../../command/common-options.ts'
+import { show } from '../../../command/output.ts'
+import { printFailure } from '../../../command/report-error.ts'
 import type { RuleDefinition } from '../../../rules/contract.ts'
 import { fetchRules, storedRules } from './stored.ts'
 

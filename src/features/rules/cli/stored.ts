@@ -1,7 +1,7 @@
 import type { Result } from '../../../api-client/client.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import type { TenantFlags } from '../../../cli/common-options.ts'
-import { printFailure } from '../../../cli/report-error.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import type { TenantFlags } from '../../../command/common-options.ts'
+import { printFailure } from '../../../command/report-error.ts'
 import type { RuleDefinition } from '../../../rules/contract.ts'
 
 export type RuleList = Result<'GET /tenants/{tenant}/rules'>

@@ -1,5 +1,5 @@
-import { formatAge, formatLine, formatTable } from '../../../cli/table.ts'
-import { formatWarnings } from '../../../cli/typed-names.ts'
+import { formatAge, formatLine, formatTable } from '../../../command/table.ts'
+import { formatWarnings } from '../../../command/typed-names.ts'
 import { fieldsOf } from './plan.ts'
 import type { RuleDetail, RuleList } from './stored.ts'
 import { describeProblem } from './trace.ts'

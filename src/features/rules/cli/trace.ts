@@ -1,6 +1,6 @@
 /** Formats the result of `flockmq rules test`: one block for each rule, and then what would be published. */
 import { shortened } from '../../../base/text/phrases.ts'
-import { formatLine } from '../../../cli/table.ts'
+import { formatLine } from '../../../command/table.ts'
 import type { RuleWarning, StepOutcome } from '../../../rules/contract.ts'
 import type { Sample, ShownMessage, ShownStep, TestResult } from '../../../rules/sample.ts'
 

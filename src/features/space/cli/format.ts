@@ -1,5 +1,5 @@
 import type { Result } from '../../../api-client/client.ts'
-import { formatAge, formatBytes, formatLine } from '../../../cli/table.ts'
+import { formatAge, formatBytes, formatLine } from '../../../command/table.ts'
 import { describeBacklog } from '../../../domain/space-ceiling.ts'
 
 export type Space = Result<'GET /space'>

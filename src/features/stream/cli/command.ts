@@ -1,6 +1,6 @@
-import { apiRequest } from '../../../cli/api-client.ts'
-import type { Command, Finish } from '../../../cli/commander.ts'
-import type { TenantFlags } from '../../../cli/common-options.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import type { Command, Finish } from '../../../command/commander.ts'
+import type { TenantFlags } from '../../../command/common-options.ts'
 import {
   CHANGE_MS_MAX,
   type ListFlags,
@@ -9,12 +9,12 @@ import {
   pageOrWholeList,
   requireChange,
   showDefinition,
-} from '../../../cli/definitions.ts'
-import { EXIT } from '../../../cli/exit.ts'
-import { show, watch } from '../../../cli/output.ts'
-import { apiList, silentNodesOf } from '../../../cli/pages.ts'
-import { confirmLoss } from '../../../cli/prompt.ts'
-import { formatLine } from '../../../cli/table.ts'
+} from '../../../command/definitions.ts'
+import { EXIT } from '../../../command/exit.ts'
+import { show, watch } from '../../../command/output.ts'
+import { apiList, silentNodesOf } from '../../../command/pages.ts'
+import { confirmLoss } from '../../../command/prompt.ts'
+import { formatLine } from '../../../command/table.ts'
 import { declareStreams, type Flags } from './declaration.ts'
 import { purgeStream } from './purge.ts'
 import { readStream } from './read.ts'

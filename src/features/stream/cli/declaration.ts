@@ -1,6 +1,6 @@
 import { BrokerError } from '../../../base/errors.ts'
 import { findAmbiguity, parseQuantity } from '../../../base/options/quantity.ts'
-import { type Command, type FlagsOf, InvalidArgumentError, Option } from '../../../cli/commander.ts'
+import { type Command, type FlagsOf, InvalidArgumentError, Option } from '../../../command/commander.ts'
 import {
   collect,
   examples,
@@ -9,10 +9,10 @@ import {
   tenantVerbsOf,
   WATCH,
   YES,
-} from '../../../cli/common-options.ts'
-import { withListOptions } from '../../../cli/definitions.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
-import { EXACT } from '../../../cli/typed-names.ts'
+} from '../../../command/common-options.ts'
+import { withListOptions } from '../../../command/definitions.ts'
+import { topCommand } from '../../../command/top-commands.ts'
+import { EXACT } from '../../../command/typed-names.ts'
 import { NO_SIZE_LIMIT } from '../../../domain/stream-size-limit.ts'
 import { parseEvery, parseFields } from '../../../stream/index.ts'
 

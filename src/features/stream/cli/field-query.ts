@@ -1,9 +1,9 @@
 /** Runs a query of fields on a node until its rows are complete, or fails with advice on how to get the rest. */
 import { isDeepStrictEqual } from 'node:util'
 import type { Result } from '../../../api-client/client.ts'
-import { apiEvents } from '../../../cli/api-client.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { targetOf } from '../../../cli/target.ts'
+import { apiEvents } from '../../../command/api-client.ts'
+import { CommandError, EXIT } from '../../../command/exit.ts'
+import { targetOf } from '../../../command/target.ts'
 import type { FieldRow } from '../../../stream/index.ts'
 import type { RowTally } from './row-tally.ts'
 import type { ReadFlags } from './selection.ts'

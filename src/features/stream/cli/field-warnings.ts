@@ -2,9 +2,9 @@
 
 import { nearest } from '../../../base/text/nearest.ts'
 import { shellQuote } from '../../../base/text/shell-quote.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import { CommandError } from '../../../cli/exit.ts'
-import { printFailure } from '../../../cli/report-error.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import { CommandError } from '../../../command/exit.ts'
+import { printFailure } from '../../../command/report-error.ts'
 import { PayloadFields, valueAt } from '../../../domain/payload/fields.ts'
 import { tryReadJson } from '../../../domain/payload/json.ts'
 import { isId } from '../../../domain/payload/numbers.ts'

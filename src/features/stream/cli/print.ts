@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { escapeLines } from '../../../base/text/escape.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { formatBytes } from '../../../cli/table.ts'
+import { CommandError, EXIT } from '../../../command/exit.ts'
+import { formatBytes } from '../../../command/table.ts'
 
 /** Maximum output of `--last`, which is read newest first and so must be buffered. */
 const LAST_BYTES_MAX = 256 * 1024 * 1024

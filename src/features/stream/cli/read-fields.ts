@@ -1,8 +1,8 @@
 /** `streams read` with `--fields` or `--every`. The node computes the rows, and this prints them as they arrive. */
 import { fstatSync } from 'node:fs'
-import { usageError } from '../../../cli/exit.ts'
-import { Progress } from '../../../cli/progress.ts'
-import { formatJson } from '../../../cli/table.ts'
+import { usageError } from '../../../command/exit.ts'
+import { Progress } from '../../../command/progress.ts'
+import { formatJson } from '../../../command/table.ts'
 import { type FieldRow, FieldsCsv, parseFields } from '../../../stream/index.ts'
 import { FieldQuery } from './field-query.ts'
 import { warnOfFields } from './field-warnings.ts'

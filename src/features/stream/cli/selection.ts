@@ -1,7 +1,7 @@
 /** The options with which `read` and `purge` select messages. */
 import { BrokerError } from '../../../base/errors.ts'
 import { parseTimeZone, type TimeZone } from '../../../base/time/time-zone.ts'
-import { CommandError, EXIT, usageError } from '../../../cli/exit.ts'
+import { CommandError, EXIT, usageError } from '../../../command/exit.ts'
 import type { Flags } from './declaration.ts'
 import { localZone } from './local-zone.ts'
 

@@ -1,6 +1,6 @@
 import type { Result } from '../../../api-client/client.ts'
-import { formatAge, formatBytes, formatTable } from '../../../cli/table.ts'
-import { formatWarnings } from '../../../cli/typed-names.ts'
+import { formatAge, formatBytes, formatTable } from '../../../command/table.ts'
+import { formatWarnings } from '../../../command/typed-names.ts'
 import { NO_SIZE_LIMIT } from '../../../domain/stream-size-limit.ts'
 
 export type StreamDetail = Result<'GET /tenants/{tenant}/streams/{name}'>

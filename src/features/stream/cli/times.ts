@@ -2,7 +2,7 @@
 
 import { parseQuantity } from '../../../base/options/quantity.ts'
 import type { TimeZone } from '../../../base/time/time-zone.ts'
-import { printFailure } from '../../../cli/report-error.ts'
+import { printFailure } from '../../../command/report-error.ts'
 import { fixedTimeOf } from '../../../stream/index.ts'
 import { localZone } from './local-zone.ts'
 

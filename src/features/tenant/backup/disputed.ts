@@ -8,11 +8,7 @@ import type { Fields } from '../../../kv/files/decide.ts'
 import { fileRecord, sectionOf } from '../../../kv/files/records.ts'
 import type { MetaState, Setting } from '../../../kv/meta/index.ts'
 import type { TenantSettings } from '../../../plugin/index.ts'
-import { defaultSettings, deletesData, STORED_NAMES } from '../../../tenant/index.ts'
-import { named } from '../../backup/format/index.ts'
-import { type ExportStep, metaSettingsOf, type RestoreStep } from '../../backup/stage.ts'
-import type { SettingBackup } from '../../backup/stages/settings.ts'
-import { filesOf, settingOf, TENANTS_KIND, toFields, valueIn } from '../file-fields.ts'
+import { filesOf, settingOf, TENANTS_KIND, toFields, valueIn } from '../../../runtime/settings/tenant-fields.ts'
 import {
   COMMON_SECTION,
   decodeSettings,
@@ -20,7 +16,11 @@ import {
   type RecordName,
   recordOf,
   TENANT_SECTION,
-} from '../records.ts'
+} from '../../../runtime/settings/tenant-records.ts'
+import { defaultSettings, deletesData, STORED_NAMES } from '../../../tenant/index.ts'
+import { named } from '../../backup/format/index.ts'
+import { type ExportStep, metaSettingsOf, type RestoreStep } from '../../backup/stage.ts'
+import type { SettingBackup } from '../../backup/stages/settings.ts'
 
 /** The section of these records in a backup. Their names are tenants, or {@link ALL_TENANTS}. */
 const DISPUTED_SECTION = 'tenants-in-force'

@@ -2,11 +2,16 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import type { Setting } from '../../../kv/meta/index.ts'
+import {
+  COMMON_SECTION,
+  decodeSettings,
+  encodeSettings,
+  TENANT_SECTION,
+} from '../../../runtime/settings/tenant-records.ts'
 import { DEFAULT_PREFIXES, gateOfSetting } from '../../../tenant/index.ts'
 import { named, type SettingRecord } from '../../backup/format/index.ts'
 import { type BackupStage, invalidRecord, ofType, type RestoreStep } from '../../backup/stage.ts'
 import { type FindSetting, restoreSetting, type SettingBackup } from '../../backup/stages/settings.ts'
-import { COMMON_SECTION, decodeSettings, encodeSettings, TENANT_SECTION } from '../records.ts'
 import { DISPUTED, disputedBeside, disputedNameOf, restoreDisputed } from './disputed.ts'
 import { LIMITS } from './limits.ts'
 import { PREFIX_STAGE } from './prefixes.ts'

@@ -1,9 +1,9 @@
 import type { Result } from '../../../api-client/client.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import type { AnyCommand, Finish } from '../../../cli/commander.ts'
-import { examples, withNode } from '../../../cli/common-options.ts'
-import { show } from '../../../cli/output.ts'
-import { formatLine } from '../../../cli/table.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import type { AnyCommand, Finish } from '../../../command/commander.ts'
+import { examples, withNode } from '../../../command/common-options.ts'
+import { show } from '../../../command/output.ts'
+import { formatLine } from '../../../command/table.ts'
 
 type State = Result<'GET /tenants/{tenant}/state'>
 

@@ -7,9 +7,9 @@ import type { MetaSettings } from '../../../kv/controller/meta-settings.ts'
 import { fileRecord } from '../../../kv/files/records.ts'
 import { META_LIMITS, type Setting, type SettingChange } from '../../../kv/meta/index.ts'
 import { ACCESS_TABLES, RECORD_LIMITS, RECORD_TABLES } from '../../../kv/records/index.ts'
+import { TENANTS_KIND } from '../../../runtime/settings/tenant-fields.ts'
+import { decodeSettings, TENANT_SECTION } from '../../../runtime/settings/tenant-records.ts'
 import { DONE_SECTION, TENANT_DONE } from '../../backup/restore/state.ts'
-import { TENANTS_KIND } from '../file-fields.ts'
-import { decodeSettings, TENANT_SECTION } from '../records.ts'
 import type { TenantData } from './tenant-data.ts'
 
 /** A tenant's usage outlives it. */

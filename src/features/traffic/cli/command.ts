@@ -1,11 +1,11 @@
 import type { Result } from '../../../api-client/client.ts'
-import { apiRequest } from '../../../cli/api-client.ts'
-import { type Command, type Finish, type FlagsOf, Option } from '../../../cli/commander.ts'
-import { examples, WATCH, withNode } from '../../../cli/common-options.ts'
-import { EXIT } from '../../../cli/exit.ts'
-import { type ShowFlags, show, type WatchFlags, watch } from '../../../cli/output.ts'
-import { formatTable } from '../../../cli/table.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+import { apiRequest } from '../../../command/api-client.ts'
+import { type Command, type Finish, type FlagsOf, Option } from '../../../command/commander.ts'
+import { examples, WATCH, withNode } from '../../../command/common-options.ts'
+import { EXIT } from '../../../command/exit.ts'
+import { type ShowFlags, show, type WatchFlags, watch } from '../../../command/output.ts'
+import { formatTable } from '../../../command/table.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 
 type TrafficList = Result<'GET /traffic'>
 

@@ -1,13 +1,13 @@
 import { pipeline } from 'node:stream/promises'
 import type { Result } from '../../../api-client/client.ts'
-import { apiRequest, openApiStream } from '../../../cli/api-client.ts'
-import { type Command, type Finish, Option } from '../../../cli/commander.ts'
-import { examples, integerBetween, withNode } from '../../../cli/common-options.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { show } from '../../../cli/output.ts'
-import { formatBytes, formatTable } from '../../../cli/table.ts'
-import { targetOf } from '../../../cli/target.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
+import { apiRequest, openApiStream } from '../../../command/api-client.ts'
+import { type Command, type Finish, Option } from '../../../command/commander.ts'
+import { examples, integerBetween, withNode } from '../../../command/common-options.ts'
+import { CommandError, EXIT } from '../../../command/exit.ts'
+import { show } from '../../../command/output.ts'
+import { formatBytes, formatTable } from '../../../command/table.ts'
+import { targetOf } from '../../../command/target.ts'
+import { topCommand } from '../../../command/top-commands.ts'
 
 const DOWNLOAD_MS_MAX = 3_600_000
 const NUMBERS = ['MESSAGES IN', 'BYTES IN', 'MESSAGES OUT', 'BYTES OUT', 'CONNECTED HOURS', 'STORED']

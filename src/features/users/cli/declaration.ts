@@ -1,7 +1,7 @@
-import { Argument, type Command, type FlagsOf, Option } from '../../../cli/commander.ts'
-import { collect, examples, type TenantCommand, withTenant } from '../../../cli/common-options.ts'
-import { topCommand } from '../../../cli/top-commands.ts'
-import { EXACT } from '../../../cli/typed-names.ts'
+import { Argument, type Command, type FlagsOf, Option } from '../../../command/commander.ts'
+import { collect, examples, type TenantCommand, withTenant } from '../../../command/common-options.ts'
+import { topCommand } from '../../../command/top-commands.ts'
+import { EXACT } from '../../../command/typed-names.ts'
 import { CONFLICT_POLICIES, PBKDF2_FORM, SALT_POSITIONS, USER_FORMATS } from '../files/formats.ts'
 import { generateOption, LIMIT, withPaging } from './options.ts'
 

@@ -3,7 +3,7 @@ import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { BrokerError } from '../../../base/errors.ts'
 import { describeFileError } from '../../../base/io/text-file.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
+import { CommandError, EXIT } from '../../../command/exit.ts'
 import type { Chunks } from '../files/lines.ts'
 
 /** Maximum size of piped input, which is held in memory because it is read twice. */

@@ -1,9 +1,9 @@
 /** Explains why a stored user cannot log in, so that no command hands out a useless secret without a warning. */
 
 import { providerNames } from '../../../auth/provider-names.ts'
-import { apiRequestTo } from '../../../cli/api-client.ts'
-import { printFailure } from '../../../cli/report-error.ts'
-import type { Target } from '../../../cli/target.ts'
+import { apiRequestTo } from '../../../command/api-client.ts'
+import { printFailure } from '../../../command/report-error.ts'
+import type { Target } from '../../../command/target.ts'
 import type { Config } from '../../../config/index.ts'
 import { DEFAULT_TENANT } from '../../../domain/ids.ts'
 

@@ -1,10 +1,10 @@
 /** Asks a node how it treats the logins of stored users. */
 
 import { DEFAULT_ROLE, type RoleRule } from '../../../auth/builtin/records.ts'
-import { apiRequest, apiRequestTo } from '../../../cli/api-client.ts'
-import type { TenantFlags } from '../../../cli/common-options.ts'
-import { printFailure } from '../../../cli/report-error.ts'
-import type { Target } from '../../../cli/target.ts'
+import { apiRequest, apiRequestTo } from '../../../command/api-client.ts'
+import type { TenantFlags } from '../../../command/common-options.ts'
+import { printFailure } from '../../../command/report-error.ts'
+import type { Target } from '../../../command/target.ts'
 import { markStray } from '../../../domain/stray-characters.ts'
 
 const LISTED_ROLES_MAX = 20

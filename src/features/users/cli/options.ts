@@ -1,8 +1,8 @@
 /** The flags that the commands for users, roles and tokens share. */
 
-import { type AnyFlags, type Command, Option } from '../../../cli/commander.ts'
-import { collect, integerBetween } from '../../../cli/common-options.ts'
-import { usageError } from '../../../cli/exit.ts'
+import { type AnyFlags, type Command, Option } from '../../../command/commander.ts'
+import { collect, integerBetween } from '../../../command/common-options.ts'
+import { usageError } from '../../../command/exit.ts'
 import { RECORD_LIMITS } from '../../../kv/records/limits.ts'
 import { PAGE_DEFAULT } from '../../../mqtt/paging.ts'
 import { parseUserLimits, splitLimitPairs, USER_LIMIT_NAMES, type UserLimits } from '../../../tenant/user-limits.ts'

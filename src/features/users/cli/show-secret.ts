@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs'
 import { makeStdoutPrivate } from '../../../base/io/private-files.ts'
 import { describeFileError } from '../../../base/io/text-file.ts'
-import { CommandError, EXIT } from '../../../cli/exit.ts'
-import { printFailure } from '../../../cli/report-error.ts'
+import { CommandError, EXIT } from '../../../command/exit.ts'
+import { printFailure } from '../../../command/report-error.ts'
 
 /**
  * Prints the output that holds a new secret. The summary goes to standard error, so that a script can capture the secret.

@@ -1,8 +1,8 @@
 /** Compares a file of users with the stored ones, for `users import`. */
 
-import { apiRequestTo, openApiStream } from '../../../cli/api-client.ts'
-import type { Progress } from '../../../cli/progress.ts'
-import type { Target } from '../../../cli/target.ts'
+import { apiRequestTo, openApiStream } from '../../../command/api-client.ts'
+import type { Progress } from '../../../command/progress.ts'
+import type { Target } from '../../../command/target.ts'
 import { readUsers } from '../files/read.ts'
 import type { UserInput } from '../user-input.ts'
 

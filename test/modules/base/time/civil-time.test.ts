@@ -18,7 +18,7 @@ import {
 import { resumeClock } from '../../../../src/cluster/time/clock-checkpoint.ts'
 import { agreedOffset, steer, type WallReading } from '../../../../src/cluster/time/timeline-steering.ts'
 import { META_LIMITS } from '../../../../src/kv/meta/limits.ts'
-import { encodeTimelineRecord } from '../../../../src/node/timeline-keeper.ts'
+import { encodeTimelineRecord } from '../../../../src/runtime/timeline-keeper.ts'
 
 const MINUTE_MS = 60_000
 const HOUR_MS = 3_600_000

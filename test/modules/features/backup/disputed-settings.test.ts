@@ -4,9 +4,9 @@ import { BackupExport } from '../../../../src/features/backup/export.ts'
 import { RestoreBatcher } from '../../../../src/features/backup/restore/batches.ts'
 import type { RestoreOptions } from '../../../../src/features/backup/restore/report.ts'
 import { restoreBatch } from '../../../../src/features/backup/restore/restore.ts'
-import { TENANTS_KIND, toFields } from '../../../../src/features/tenant/file-fields.ts'
-import { encodeSettings, recordOf } from '../../../../src/features/tenant/records.ts'
 import { encodeFileRecord, sectionOf } from '../../../../src/kv/files/records.ts'
+import { TENANTS_KIND, toFields } from '../../../../src/runtime/settings/tenant-fields.ts'
+import { encodeSettings, recordOf } from '../../../../src/runtime/settings/tenant-records.ts'
 import { CORE_FORMAT, metadataCluster } from './metadata-cluster.ts'
 
 const ACME = 'acme' as TenantId

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import type { NodeId } from '../../../../src/domain/ids.ts'
-import { decodeProfile, encodeProfile } from '../../../../src/features/cluster/profiles.ts'
+import { decodeProfile, encodeProfile } from '../../../../src/runtime/settings/profiles.ts'
 
 test('the stored form of a profile is frozen', () => {
   const node = { name: 'n1', address: '10.0.0.1:7946', version: '1.0.0', zone: null, roles: ['mqtt'] }

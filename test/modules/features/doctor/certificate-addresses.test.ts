@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { missingAddressNotices } from '../../../../src/node/doctor/certificate-addresses.ts'
+import { missingAddressNotices } from '../../../../src/features/doctor/probes/certificate-addresses.ts'
 import type { CertificateFacts } from '../../../../src/rpc/generated/doctor.ts'
 
 test.each([

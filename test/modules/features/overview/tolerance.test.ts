@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { formatDetails } from '../../../../src/cli/commands/stop-status.ts'
+import { formatDetails } from '../../../../src/features/cluster/cli/status-details.ts'
 import { describeSplits, twoFailuresCommand } from '../../../../src/features/overview/placement.ts'
 import type { RuleText, SplitTolerance } from '../../../../src/kv/balance/index.ts'
 import { rulesFromTexts } from '../../../../src/kv/controller/rules.ts'

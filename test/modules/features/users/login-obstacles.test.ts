@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { inspectFlags } from '../../../../src/cli/load-config.ts'
+import { inspectFlags } from '../../../../src/command/load-config.ts'
 import { type LoginFacts, loginObstacles } from '../../../../src/features/users/cli/login-obstacles.ts'
 
 const configOf = (auth: string, ...listeners: string[]) =>

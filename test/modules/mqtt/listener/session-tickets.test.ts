@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { afterAll, describe, expect, test } from 'vitest'
 import { systemClock } from '../../../../src/base/time/clock.ts'
 import type { TlsOptions } from '../../../../src/mqtt/listener/index.ts'
-import { ticketSecrets } from '../../../../src/node/ticket-secrets.ts'
+import { ticketSecrets } from '../../../../src/runtime/ticket-secrets.ts'
 import { Authority, NO_TLS, open, temporaryDirectory } from './harness.ts'
 import { visit } from './tls-clients.ts'
 

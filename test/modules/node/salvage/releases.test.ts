@@ -11,11 +11,11 @@ import {
   verifyBackup,
   writeBackup,
 } from '../../../../src/features/backup/format/index.ts'
+import { Findings } from '../../../../src/features/backup/salvage/findings.ts'
+import { salvageStore } from '../../../../src/features/backup/salvage/salvage.ts'
 import { DurableMarker } from '../../../../src/kv/engine/disk/durable-marker.ts'
 import { MemoryEngine } from '../../../../src/kv/engine/memory/engine.ts'
 import { Scratch } from '../../../../src/kv/engine/salvage/scratch.ts'
-import { Findings } from '../../../../src/node/salvage/findings.ts'
-import { salvageStore } from '../../../../src/node/salvage/salvage.ts'
 import { archiveOf, backupOf, ENGINES } from '../../../compat/data-directory.ts'
 import { isFirst, RELEASES, type Release } from '../../../compat/release.ts'
 import { filesIn, flip, randomFault, seeds, withChange } from './faults.ts'

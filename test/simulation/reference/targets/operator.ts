@@ -1,7 +1,7 @@
 /** What an operator and a back end do through the HTTP API. The simulated and the real cluster share it. */
 
 import type { DrainInfo } from '../../../../src/features/maintenance/drain.ts'
-import { splitKeysOf } from '../../../../src/node/split-points.ts'
+import { splitKeysOf } from '../../../../src/runtime/split-points.ts'
 import type { BatchMessage, BatchResult, Target, Tenant, TenantSetup } from './target.ts'
 
 /** A program is over sooner than a drain's notice, so its steps would never meet the disconnects. */

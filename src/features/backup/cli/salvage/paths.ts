@@ -1,10 +1,10 @@
 import { accessSync, constants, existsSync, lstatSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { basename, dirname, join, sep } from 'node:path'
-import { CommandError, EXIT, usageError } from '../../../../cli/exit.ts'
+import { CommandError, EXIT, usageError } from '../../../../command/exit.ts'
+import { isLocked } from '../../../../data-dir/file-lock.ts'
+import { findHolder, KERNEL_LOCK_FILE } from '../../../../data-dir/lock.ts'
+import { storesAside } from '../../../../data-dir/set-aside.ts'
 import { enginesIn } from '../../../../kv/engine/salvage/copy.ts'
-import { isLocked } from '../../../../node/data-dir/file-lock.ts'
-import { findHolder, KERNEL_LOCK_FILE } from '../../../../node/data-dir/lock.ts'
-import { storesAside } from '../../../../node/repair/set-aside.ts'
 
 /** Returns the store of a data directory, or the directory itself if it is a store. Throws if a node is using it. */
 export function findStore(directory: string): string {

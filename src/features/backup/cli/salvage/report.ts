@@ -1,6 +1,6 @@
 import { closeSync, fsyncSync, openSync, writeFileSync } from 'node:fs'
 import { escapeText } from '../../../../base/text/escape.ts'
-import { FINDING_KINDS, type Finding } from '../../../../node/salvage/findings.ts'
+import { FINDING_KINDS, type Finding } from '../../salvage/findings.ts'
 
 /** Maximum number of findings of each kind in the JSON summary and on the terminal. The file has all of them. */
 const KEPT_MAX = 200

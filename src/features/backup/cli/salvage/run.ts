@@ -3,16 +3,14 @@ import { createReadStream, mkdtempSync, rmSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { describeFileError } from '../../../../base/io/text-file.ts'
 import { escapeLines } from '../../../../base/text/escape.ts'
-import type { FlagsOf } from '../../../../cli/commander.ts'
-import { CommandError, EXIT } from '../../../../cli/exit.ts'
-import { show } from '../../../../cli/output.ts'
-import { Progress } from '../../../../cli/progress.ts'
-import { formatBytes } from '../../../../cli/table.ts'
+import type { FlagsOf } from '../../../../command/commander.ts'
+import { CommandError, EXIT } from '../../../../command/exit.ts'
+import { show } from '../../../../command/output.ts'
+import { Progress } from '../../../../command/progress.ts'
+import { formatBytes } from '../../../../command/table.ts'
+import { storesAside } from '../../../../data-dir/set-aside.ts'
 import { Scratch } from '../../../../kv/engine/salvage/scratch.ts'
-import { storesAside } from '../../../../node/repair/set-aside.ts'
-import { Findings } from '../../../../node/salvage/findings.ts'
-import { openScratchEngine, type Salvaged, salvageStore } from '../../../../node/salvage/salvage.ts'
-import { version } from '../../../../node/version.ts'
+import { version } from '../../../../process/version.ts'
 import {
   type BackupSummary,
   BLOCK_BYTES,
@@ -21,6 +19,8 @@ import {
   writeBackup,
   writeBackupFile,
 } from '../../format/index.ts'
+import { Findings } from '../../salvage/findings.ts'
+import { openScratchEngine, type Salvaged, salvageStore } from '../../salvage/salvage.ts'
 import type { declareSalvage } from '../declaration.ts'
 import { formatSummary, SALVAGE_SOURCE, SECRETS_NOTICE } from '../summary.ts'
 import { checkOutputs, findStore } from './paths.ts'
