@@ -8,6 +8,8 @@ import { build } from 'rolldown'
 import { API, formatDiagnostics } from 'typescript/sync'
 
 const PROJECT = 'src/console/tsconfig.json'
+/** Registers the types of the API's operations. */
+const OPERATIONS = 'src/features/operations.ts'
 const PLANTED_MISTAKES = 'test/modules/api/planted-mistakes.ts'
 
 const { output } = await build({ input: 'src/console/main.tsx', platform: 'browser', tsconfig: PROJECT, write: false })
@@ -16,7 +18,7 @@ const own = [...globSync('src/console/**/*.{ts,tsx}'), PLANTED_MISTAKES].map((pa
 const files = [...new Set([...own, ...bundled.filter((path) => path.startsWith(resolve('src')))])]
 
 const api = new API()
-const program = api.createProgram(files, api.parseConfigFile(resolve(PROJECT)).options)
+const program = api.createProgram([...files, resolve(OPERATIONS)], api.parseConfigFile(resolve(PROJECT)).options)
 const errors = [
   ...program.getProgramDiagnostics(),
   ...program.getSyntacticDiagnostics(files),
