@@ -11,7 +11,7 @@ import { type Broker, LOCAL_BROKER, startBroker } from '../../harness/brokers/in
 import { generatorCore, moveToGeneratorCore, startPinned } from '../../harness/child.ts'
 import { accounting, count, formatNumber, medianOf, table } from '../../harness/report.ts'
 import { generate } from '../../harness/scenarios/run.ts'
-import { log, verdict } from '../streams/load.ts'
+import { log, verdict } from '../stream/load.ts'
 import { saveRules } from './api.ts'
 import { runSensors, type Sample, type SensorLoad } from './sensors.ts'
 
