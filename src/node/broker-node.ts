@@ -46,6 +46,7 @@ import { mqttOptions } from './options.ts'
 import { StoredSettings } from './stored-settings.ts'
 import { assertTimeouts } from './timeouts.ts'
 import { type NodeAdmin, startAdmin } from './wiring/admin.ts'
+import { Baseline } from './wiring/baseline.ts'
 import { followClaim } from './wiring/claim.ts'
 import { applyConfiguration, type FollowedConfiguration } from './wiring/configuration.ts'
 import { type NodeConnectors, openConnectors } from './wiring/connectors.ts'
@@ -100,6 +101,7 @@ export class BrokerNode implements NodeParts {
   readonly storedSettings: StoredSettings
   readonly bans: BanList
   readonly services: Services
+  readonly baseline: Baseline
   readonly space: NodeSpace
   readonly departure: NodeParts['departure']
   readonly workers: WorkerPool | null = null
@@ -155,6 +157,7 @@ export class BrokerNode implements NodeParts {
 
     this.services = this.#startServices()
     stops.push(() => this.services.stop(budget.msFor('services')))
+    this.baseline = new Baseline(this, ports.gates)
     cluster.services.fence = this.ranges.fences
     cluster.rpc.useTenants(this.services.parts.states)
     if (plugins.splitPoints !== null && context.worker === undefined)
@@ -199,6 +202,7 @@ export class BrokerNode implements NodeParts {
     const opened = await endpoints.open(admin)
     this.#announce(admin)
     stops.push(() => this.#withdraw(admin))
+    stops.push(() => this.baseline.stop())
     return opened
   }
 

@@ -248,6 +248,8 @@ export interface Peers extends MetricSource {
   join(peer: PeerAddress): void
   /** Removes a peer, and discards and reports everything queued for it. It can be registered again with `join`. */
   forget(node: NodeId): void
+  /** Like `forget`, but also refuses the peer's own connections, until the next `join` or `forget`. */
+  refuse(node: NodeId): void
   /**
    * Tells the RPC layer that a peer has restarted. The messages that are still queued for the peer's old process are
    * dropped.

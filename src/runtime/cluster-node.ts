@@ -8,12 +8,14 @@ import {
   hasStopped,
   identityOf,
   isSameNode,
+  liveMembers,
   metadataOf,
   parentOf,
   rpcAddressOf,
   workerName,
 } from '../cluster/member-metadata.ts'
 import { NodeNames } from '../cluster/node-names.ts'
+import { describeTooOld, isTooOld } from '../cluster/oldest-peer.ts'
 import { Overlay } from '../cluster/overlay/index.ts'
 import { isStateful, servicesOf } from '../cluster/roles.ts'
 import { StorageNodes } from '../cluster/storage-nodes.ts'
@@ -56,7 +58,7 @@ export interface ClusterSetup {
   dissolve: () => Promise<void>
 }
 
-/** Maximum number of another cluster's nodes that the health reasons name. */
+/** Maximum number of another cluster's nodes, or of too old ones, that the health reasons name. */
 const FOREIGN_NODES_MAX = 8
 
 type Waiting = Extract<UnderlayNotice, { type: 'waiting' }>
@@ -93,6 +95,7 @@ export class ClusterNode {
   readonly #storageNodes: StorageNodes
   #seeds: readonly string[]
   #isLeaving = false
+  #loggedOldPeers: readonly string[] = []
 
   private constructor(
     parts: { underlay: Gossip; rpc: NodeRpc; memory: CallerMemory; incarnation: number; waiting: () => Waiting | null },
@@ -128,7 +131,12 @@ export class ClusterNode {
       publish: (nodes) => underlay.setStorageNodes(nodes),
       clock: clock.system,
     })
-    underlay.on((notice) => 'host' in notice && this.updateStorageNodes())
+    underlay.on((notice) => {
+      if (!('host' in notice)) return
+      this.updateStorageNodes()
+      if (isTooOld(identityOf(notice.host).version)) this.#logOldPeers()
+    })
+    this.#logOldPeers()
   }
 
   /**
@@ -319,6 +327,22 @@ export class ClusterNode {
     if (this.#setup.context.worker !== undefined) return []
     const messages = this.underlay.foreignNodes.map(describeForeignNode).sort()
     return messages.slice(0, FOREIGN_NODES_MAX).map((message) => ({ part: 'members', message }))
+  }
+
+  /** Reports the running nodes to which this one has no links, because their release is too old. */
+  oldPeers(): HealthReason[] {
+    if (this.#setup.context.worker !== undefined) return []
+    const nodes = liveMembers(this.underlay).filter((member) => parentOf(member) === undefined)
+    const old = nodes.map(identityOf).filter(({ version }) => isTooOld(version))
+    const messages = old.map(({ name, version }) => describeTooOld(name, version)).sort()
+    return messages.slice(0, FOREIGN_NODES_MAX).map((message) => ({ part: 'members', message }))
+  }
+
+  #logOldPeers(): void {
+    const messages = this.oldPeers().map(({ message }) => message)
+    for (const message of messages)
+      if (!this.#loggedOldPeers.includes(message)) this.#setup.context.log.warn({}, message)
+    this.#loggedOldPeers = messages
   }
 
   /** Applies a reloaded `cluster.seeds`. A worker keeps its main process as its seed. */

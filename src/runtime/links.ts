@@ -2,7 +2,8 @@ import { validateTenant } from '../auth/identity.ts'
 import { BrokerError } from '../base/errors.ts'
 import type { MetricSource } from '../base/metrics.ts'
 import { CERTIFICATE_PART, type HealthReason } from '../cluster/health.ts'
-import { rpcAddressOf } from '../cluster/member-metadata.ts'
+import { identityOf, rpcAddressOf } from '../cluster/member-metadata.ts'
+import { isTooOld } from '../cluster/oldest-peer.ts'
 import type { UnderlayNotice, UnderlayPort } from '../cluster/underlay/index.ts'
 import { requiresGrpcTls } from '../config/authentication-keys.ts'
 import type { Config } from '../config/index.ts'
@@ -132,6 +133,7 @@ function applyNotice(peers: Peers, notice: UnderlayNotice): void {
       const { id: node, state } = notice.host
       const address = rpcAddressOf(notice.host)
       if (state === 'left') return
+      if (isTooOld(identityOf(notice.host).version)) return peers.refuse(node)
       if (address !== null) peers.join({ node, address })
       if (notice.type === 'restarted') peers.restarted(node, notice.previous.incarnation)
       if (state === 'alive') peers.alive(node)

@@ -69,7 +69,7 @@ const command = new Command('sim')
   )
   .addOption(
     new Option('--release <name>', 'broker and stores only: open only the feature gates of this release').choices(
-      GATE_RELEASES,
+      GATE_RELEASES.slice(-2),
     ),
   )
   .option('--divide', "broker and consumers only: keep dividing the groups' queues, and splitting their ranges")

@@ -108,7 +108,7 @@ export const GUARANTEES: Tests = {
     'simulation/world/takeover: after kill -9',
     'simulation/world/temporary-faults',
   ],
-  'During an upgrade': ['simulation/world/releases', 'compat/upgrade/rolling: a rolling upgrade from'],
+  'During an upgrade': ['simulation/world/baseline', 'compat/upgrade/rolling: a rolling upgrade from'],
 }
 
 /** By the list under "Features" in README.md. */

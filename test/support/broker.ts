@@ -97,7 +97,7 @@ async function startInside(
     log: { ...log, level: 'info' },
     hostId: directory.hostId,
     dataPath: directory.path,
-    version: 'test',
+    version: '1.0.0-test',
     clock,
     ...(file !== null && { configSource: { initial, load } }),
   }

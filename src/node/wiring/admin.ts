@@ -71,6 +71,7 @@ function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts, repai
   const waiting = [...standby, ...cluster.health(), ...(mqtt?.portHealth() ?? [])]
   const all = [
     ...repairs.filter(({ part }) => part !== STANDBY_PART),
+    ...cluster.oldPeers(),
     ...cluster.clocks(),
     ...cluster.strays(),
     ...waiting,

@@ -5,8 +5,10 @@ import type { NodeParts } from '../../features/node-parts.ts'
 import { startDefaultLifting, startPrefixCheck } from '../../features/tenant/wiring.ts'
 import { openConfiguredRoles } from '../../features/users/wiring.ts'
 import { reportOf } from '../../runtime/settings/report.ts'
+import { type Stops, stopInReverse } from '../../runtime/stops.ts'
 import { CONFIGURED_MS_MAX, PendingDefinitions } from '../pending-definitions.ts'
 import type { StoredSettings } from '../stored-settings.ts'
+import type { Baseline } from './baseline.ts'
 import type { NodeConnectors } from './connectors.ts'
 import { type ConfiguredFirstUser, startFirstUser } from './first-user.ts'
 
@@ -16,15 +18,22 @@ export interface FollowedConfiguration {
   pending: PendingDefinitions
   settings: StoredSettings
   firstUser: ConfiguredFirstUser | null
+  /** The latest file, while nothing is stored because a baseline gate is kept closed. */
+  postponed: Postponed | null
 }
 
-/** Stores what the configuration file defines in the cluster, and starts the connectors. */
+type Postponed = { config: LoadedConfig['config']; ambiguous: LoadedConfig['ambiguous'] | undefined }
+
+/**
+ * Stores what the configuration file defines in the cluster, and starts the connectors. While a baseline gate is kept
+ * closed, it returns first, and does both when that ends.
+ */
 export async function applyConfiguration(
-  node: NodeParts & { audit: NodeAudit },
+  node: NodeParts & { audit: NodeAudit; baseline: Baseline },
   connectors: NodeConnectors,
   settings: StoredSettings,
 ): Promise<FollowedConfiguration> {
-  const { config, context, services, ranges, workers, clock, stops } = node
+  const { config, context, services, ranges, workers, baseline, clock, stops } = node
   const configurations = [
     ...[connectors, ...services.running].flatMap(({ configuration }) => configuration ?? []),
     openConfiguredRoles(node),
@@ -37,17 +46,30 @@ export async function applyConfiguration(
     clock,
   })
   stops.push(() => pending.stop())
-  connectors.manager.start()
-  await settings.apply(config)
-  for (const each of configurations) each.apply(config, context.configSource?.initial.ambiguous)
-  const [firstUser] = await Promise.all([
-    startFirstUser(node),
-    ...configurations.map((each) => each.applied(CONFIGURED_MS_MAX)),
-    startPrefixCheck(node, CONFIGURED_MS_MAX),
-    startDefaultLifting(node, CONFIGURED_MS_MAX),
-  ])
-  pending.enforce()
-  return { configurations, pending, settings, firstUser }
+  const postponed = { config, ambiguous: context.configSource?.initial.ambiguous }
+  const followed: FollowedConfiguration = { configurations, pending, settings, firstUser: null, postponed }
+  // A postponed start may still be adding steps when the shutdown has taken the node's list.
+  const ownStops: Stops = []
+  stops.push(() => stopInReverse(ownStops))
+  const start = async (): Promise<void> => {
+    const { config, ambiguous } = followed.postponed!
+    followed.postponed = null
+    const parts = { ...node, config, stops: ownStops }
+    connectors.manager.start()
+    await settings.apply(config)
+    for (const each of configurations) each.apply(config, ambiguous)
+    await Promise.all([
+      startFirstUser(parts).then((firstUser) => (followed.firstUser = firstUser)),
+      ...configurations.map((each) => each.applied(CONFIGURED_MS_MAX)),
+      startPrefixCheck(parts, CONFIGURED_MS_MAX),
+      startDefaultLifting(parts, CONFIGURED_MS_MAX),
+    ])
+    pending.enforce()
+  }
+  if (baseline.isKeptClosed) await baseline.registered(CONFIGURED_MS_MAX)
+  if (baseline.isKeptClosed) baseline.whenOpen(start)
+  else await start()
+  return followed
 }
 
 /** Applies the settings and definitions of a reloaded file. */
@@ -57,6 +79,7 @@ export async function reloadSettings(
 ): Promise<void> {
   plugins.settings.configure(config.tenants)
   ranges.clusterSettings.publish(reportOf({ config, hidden }))
+  if (configured?.postponed) return void (configured.postponed = { config, ambiguous })
   await Promise.all([configured?.settings.apply(config), configured?.firstUser?.apply(config)])
   for (const each of configured?.configurations ?? []) each.apply(config, ambiguous)
 }

@@ -13,6 +13,7 @@ import type { NodeParts } from '../../features/node-parts.ts'
 import { httpEnvironment } from '../../process/http-environment.ts'
 import type { OutgoingTls } from '../../runtime/certificates/outgoing.ts'
 import type { ClusterNode } from '../../runtime/cluster-node.ts'
+import type { Baseline } from './baseline.ts'
 
 export interface NodeConnectors {
   manager: Pick<ConnectorManager, 'start' | 'stop'>
@@ -24,7 +25,7 @@ export interface NodeConnectors {
 }
 
 /** Wires the connectors' queues, runners and manager. No connector runs until the manager is started. */
-export function openConnectors(parts: NodeParts): NodeConnectors {
+export function openConnectors(parts: NodeParts & { baseline: Baseline }): NodeConnectors {
   const { config, cluster, ranges, services, plugins, clock, random, log } = parts
   const { inbox, dist, retain, router, hlc } = services.parts
   const { settings, events } = plugins
@@ -57,7 +58,7 @@ export function openConnectors(parts: NodeParts): NodeConnectors {
     clock,
     random,
     log,
-    nodes: () => withoutDraining(alive, cluster),
+    nodes: () => (parts.baseline.isKeptClosed ? [] : withoutDraining(alive, cluster)),
     nodeName: (node) => cluster.names.of(node),
     startRunner: (connector, partition) =>
       startRunner({ ...driverContext(), queues, loadDriver, random, setRemoteSession }, connector, partition),

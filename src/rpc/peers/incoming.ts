@@ -29,9 +29,9 @@ export class IncomingLinks {
   readonly #reader = new BodyReader()
   #lastConnection = 0
 
-  constructor(context: PeersContext) {
+  constructor(context: PeersContext, refused: ReadonlySet<string>) {
     this.#context = context
-    this.#machine = new Acceptor({ ...context, codec: packetCodec })
+    this.#machine = new Acceptor({ ...context, codec: packetCodec, refused })
     this.#wake = new DeadlineTimer(context.clock, () => this.#step({ type: 'tick' }))
   }
 

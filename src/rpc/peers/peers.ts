@@ -61,6 +61,7 @@ export class LinkedPeers implements Peers {
   readonly #local: InProcessCalls
   readonly #probe: PortProbe
   readonly #peers = new Map<NodeId, Peer>()
+  readonly #refused = new Set<NodeId>()
   readonly #watchers = new Set<LinkWatcher>()
   readonly #counts = { unreadable: 0, unknown: 0, unanswered: 0 }
   #flushing: FrameSender[] = []
@@ -97,7 +98,7 @@ export class LinkedPeers implements Peers {
       unanswered: () => counts.unanswered++,
       draining: () => this.#draining,
     }
-    this.#incoming = new IncomingLinks(this.#context)
+    this.#incoming = new IncomingLinks(this.#context, this.#refused)
     const { node, clock, defer } = options
     this.#probe = new PortProbe(options.transport, clock)
     this.#local = new InProcessCalls({ node, handlers, deadlines, nowMs: clock.monotonic, defer })
@@ -106,6 +107,7 @@ export class LinkedPeers implements Peers {
 
   join({ node, address }: PeerAddress): void {
     if (node === this.node || this.#closed) return
+    this.#refused.delete(node)
     const peer = this.#peers.get(node)
     if (peer === undefined) this.#peers.set(node, { address, links: new Map() })
     else if (peer.address !== address) {
@@ -117,9 +119,15 @@ export class LinkedPeers implements Peers {
   forget(node: NodeId): void {
     const peer = this.#peers.get(node)
     this.#peers.delete(node)
+    this.#refused.delete(node)
     this.clocks.forget(node)
     for (const link of peer?.links.values() ?? []) link.close('incarnation-gone')
     this.#incoming.forget(node)
+  }
+
+  refuse(node: NodeId): void {
+    this.forget(node)
+    this.#refused.add(node)
   }
 
   restarted(node: NodeId, lastIncarnation: number): void {
@@ -209,7 +217,7 @@ export class LinkedPeers implements Peers {
 
   linkState(to: NodeId, kind: LinkKind): LinkState {
     if (to === this.node) return 'open'
-    return this.#peers.get(to)?.links.get(kind)?.state ?? 'idle'
+    return this.#peers.get(to)?.links.get(kind)?.state ?? (this.#refused.has(to) ? 'refused' : 'idle')
   }
 
   async refusesConnections(to: NodeId): Promise<boolean> {

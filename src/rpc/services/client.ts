@@ -1,6 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
 import type { Member } from '../../cluster/member-list.ts'
+import { describeTooOld, isTooOld } from '../../cluster/oldest-peer.ts'
 import { shownState } from '../../cluster/underlay/index.ts'
 import type { NodeId } from '../../domain/ids.ts'
 import { LISTING_MS } from '../no-response.ts'
@@ -150,7 +151,9 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
     const { registry, random } = this.#parts
     const name = this.#role ?? EVERY_NODE
     const accepting = new Set(registry.instances(name).flatMap(({ node, draining }) => (draining ? [] : [node])))
-    const nodes = this.#members().filter(({ id, state, self }) => !self && accepting.has(id) && state !== 'dead')
+    const nodes = this.#members().filter(
+      ({ id, state, self, version }) => !self && accepting.has(id) && state !== 'dead' && !isTooOld(version),
+    )
     if (nodes.length === 0) {
       throw new NotExecutedError(`Cannot call ${method.name}: no node with the role ${name} is up and not draining`)
     }
@@ -243,6 +246,7 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
       return { deadlineMs: remainingMs, signal }
     }
     for (const node of nodes) {
+      if (isTooOld(node.version)) throw new NotExecutedError(describeTooOld(node.name, node.version))
       yield { node, legacy: false, limits: remaining() }
       if (lastFailure() instanceof LegacyNodeError) yield { node, legacy: true, limits: remaining() }
       if (!mayFailOver(method, lastFailure())) return

@@ -1,27 +1,26 @@
-/** `npm run upgrade-test`: a rolling upgrade from a release to the current build, under load. */
+/** `npm run upgrade-test`: a rolling upgrade from the previous release to the current build, under load. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command, Option } from 'commander'
 import { until } from '../../support/wait.ts'
 import { Installation } from '../installation.ts'
-import { obtainRelease, RELEASES, type Release } from '../release.ts'
+import { obtainRelease, RELEASES } from '../release.ts'
 import { Cluster, NODES } from './cluster.ts'
-import { PrefixUsers } from './prefixes.ts'
 import { Workload } from './workload.ts'
 
+const PREVIOUS = RELEASES.at(-1)!
 const VIOLATIONS_SHOWN = 30
 
 const options = new Command('npm run upgrade-test --')
-  .description('Upgrade three nodes of a release to the current build, one at a time, under load.')
-  .addOption(new Option('--release <commit>', 'build this release from git').choices(RELEASES).default(RELEASES[0]))
-  .addOption(new Option('--from <dir>', 'use the built release in this directory instead').conflicts('release'))
+  .description('Upgrade three nodes of the previous release to the current build, one at a time, under load.')
+  .option('--from <dir>', 'use the built release in this directory, instead of building it from git')
   .addOption(new Option('--engine <name>', 'storage engine').choices(['auto', 'rocksdb', 'lmdb']).default('auto'))
   .option('--kill', 'stop each node with SIGKILL instead of SIGTERM')
   .option('--hold', 'hold the feature gates, and roll a node back after the last one is upgraded')
   .addOption(new Option('--direct', 'roll no node back').conflicts('hold'))
   .parse()
-  .opts<{ release: Release; from?: string; engine: string; kill?: boolean; hold?: boolean; direct?: boolean }>()
+  .opts<{ from?: string; engine: string; kill?: boolean; hold?: boolean; direct?: boolean }>()
 
 const report = (text: string) => console.log(`${(performance.now() / 1000).toFixed(0).padStart(4)} s  ${text}`)
 
@@ -31,10 +30,9 @@ async function upgrade(release: Installation, cluster: Cluster, workload: Worklo
   await cluster.healthy()
   await workload.start()
   await workload.exercise()
-  report(`Three nodes of ${options.from ?? options.release} are under load`)
+  report(`Three nodes of ${options.from ?? PREVIOUS} are under load`)
 
   const found: string[] = []
-  const prefixes = await PrefixUsers.start(cluster)
   if (options.hold) await cluster.nodes[0]!.call('PUT', '/gates/hold')
   // The second node goes back once: that must work until the last node is upgraded.
   for (const [node, build] of [
@@ -62,7 +60,6 @@ async function upgrade(release: Installation, cluster: Cluster, workload: Worklo
     await cluster.start(node, build)
     await cluster.healthy()
     await workload.exercise()
-    found.push(...(await prefixes.check()))
     for (const { feature, open, lacking } of await cluster.gates(node)) {
       if (open && lacking.length > 0) found.push(`The gate ${feature} is open, but ${lacking} cannot use it`)
     }
@@ -70,11 +67,8 @@ async function upgrade(release: Installation, cluster: Cluster, workload: Worklo
   }
 
   if (options.hold) {
-    const isOpen = (await cluster.gates(0)).some(({ feature, open }) => feature === 'presence' && open)
-    const { ok } = await cluster.nodes[0]!.fetch('PUT', '/api/v1/settings', { settings: { presence: false } })
-    if (ok !== isOpen) found.push(`The setting presence was ${ok ? 'stored before' : 'refused after'} its gate opened`)
-    const [lost] = await Promise.all([prefixes.check(), cluster.nodes[0]!.call('DELETE', '/gates/hold')])
-    found.push(...lost)
+    if ((await cluster.gates(0)).every(({ open }) => open)) found.push('All gates have opened although they are held')
+    await cluster.nodes[0]!.call('DELETE', '/gates/hold')
   }
   for (const node of NODES) {
     await until(`all feature gates are open on n${node + 1}`, async () =>
@@ -83,7 +77,7 @@ async function upgrade(release: Installation, cluster: Cluster, workload: Worklo
   }
   report(`All feature gates are open: ${(await cluster.gates(0)).map(({ feature }) => feature).join(', ')}`)
   await workload.exercise()
-  found.push(...(await prefixes.check()), ...(await workload.finish()))
+  found.push(...(await workload.finish()))
   workload.stop()
   for (const node of NODES) {
     await cluster.stop(node, options.kill ? 'SIGKILL' : 'SIGTERM')
@@ -99,7 +93,7 @@ const cluster = new Cluster({ engine: options.engine, set: ['tenants.default.que
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void cluster.end().then(() => process.exit(1)))
 let failures: string[]
 try {
-  const release = obtainRelease(options.release, options.from, scratch, { types: false })
+  const release = obtainRelease(PREVIOUS, options.from, scratch, { types: false })
   await cluster.addPeers(NODES.length)
   const workload = new Workload(cluster.mqttPorts)
   failures = await upgrade(release, cluster, workload).finally(() => workload.stop())

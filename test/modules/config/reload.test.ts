@@ -124,7 +124,7 @@ describe('a running node', () => {
     write()
     const configSource = configSourceOf({ config: path('flockmq.yml') })
     const { hostId, path: dataPath, lock } = openDataDirectory(path('data'))
-    node = await startNode(configSource.initial.config, { log, hostId, dataPath, version: 'test', configSource })
+    node = await startNode(configSource.initial.config, { log, hostId, dataPath, version: '1.0.0-test', configSource })
     lock.release()
     await until(() => expect(node.health().ready).toBe(true))
   })

@@ -6,8 +6,13 @@ import { syncPeersWithMembership } from '../../../src/runtime/links.ts'
 
 const id = (name: string) => name as NodeId
 
-function host(name: string, state: UnderlayMember['state'], rpc: string | null = '7947'): UnderlayMember {
-  const metadata = new Map(rpc === null ? [] : [['rpc', rpc]])
+function host(
+  name: string,
+  state: UnderlayMember['state'],
+  rpc: string | null = '7947',
+  version = '0.8.0',
+): UnderlayMember {
+  const metadata = new Map(rpc === null ? [] : [['rpc', rpc]]).set('version', version)
   const address = '10.0.0.1:7946' as Address
   return { id: id(name), incarnation: 1, stateIncarnation: 1, generation: 1, address, metadata, state }
 }
@@ -32,6 +37,7 @@ function world(members: UnderlayMember[] = []) {
     alive: (node) => told.push(`alive ${node}`),
     restarted: (node) => told.push(`restarted ${node}`),
     forget: (node) => told.push(`forget ${node}`),
+    refuse: (node) => told.push(`refuse ${node}`),
     watchLinks: (watcher) => {
       link = watcher
       return () => {
@@ -71,6 +77,14 @@ test('membership changes are passed to the peers', () => {
   expect(told()).toEqual(['forget a', 'forget b'])
   hear({ type: 'stalled', lateMs: 5 })
   expect(told()).toEqual([])
+})
+
+test('a member of a release before 0.8.0 is refused until it is upgraded', () => {
+  const old = host('a', 'alive', '7947', '0.7.0')
+  const { told, hear } = world([old, host('b', 'alive', '7947', '')])
+  expect(told()).toEqual(['refuse a', 'refuse b'])
+  hear({ type: 'restarted', host: host('a', 'alive'), previous: old })
+  expect(told()).toEqual(['join a 10.0.0.1:7947', 'restarted a', 'alive a'])
 })
 
 test('a broken link triggers a probe, until the sync is stopped', () => {

@@ -30,7 +30,7 @@ export class InProcessServices {
       return { ...limits, method, handler, request: withDefaults(typesOf(method).request, given), caller: null, clock }
     }
     return new ServiceHub({
-      members: () => this.#members().map((member) => ({ ...member, self: member.id === id })),
+      members: () => this.#members().map((member) => ({ ...member, version: '1', self: member.id === id })),
       registry: {
         instances: (service) =>
           this.#members()

@@ -58,7 +58,7 @@ const given = new Command('model')
   .option('--ideal', 'run against the model itself, which tests the checker')
   .addOption(
     new Option('--gates <release>', 'open only the feature gates of this release in the simulator')
-      .choices(GATE_RELEASES)
+      .choices(GATE_RELEASES.slice(-2))
       .conflicts(['real', 'url', 'ideal', 'mixed']),
   )
   .addOption(

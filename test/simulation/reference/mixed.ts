@@ -9,9 +9,9 @@ import { processTarget, processVenue } from './targets/processes.ts'
 import type { Target } from './targets/target.ts'
 import type { Venue } from './targets/venue.ts'
 
-export const MIXED_RELEASE: Release = '6a84a155'
+export const MIXED_RELEASE: Release = '5243c3a9'
 
-/** The thresholds that `thresholds-preload.js` can set in the release. The others keep their defaults on all nodes. */
+/** The thresholds that a mixed cluster lowers. The others keep their defaults on all nodes. */
 const SHARED_THRESHOLDS = ['broadcastSessionsMax', 'broadcastCleanSessionsMax', 'broadcastSlice']
 
 /**

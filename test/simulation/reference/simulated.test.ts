@@ -206,7 +206,7 @@ test.each([
   ['is due after a takeover', 'c ping wait=no\nc sleep ms=300'],
   ['is due after a reset', 'c leave how=reset'],
 ])('with the gates held, a CONNECT does not wait for a rate if the will %s', async (_, end) => {
-  const held = simulatedVenue({ gates: gatesOfRelease('0.7.0') })
+  const held = simulatedVenue({ gates: gatesOfRelease('0.8.0') })
   const given = parseCase(`
     tenant persistentFanoutBytesPerSecondMax=2000
     away crowd topic=t/# count=20

@@ -5,24 +5,15 @@
 import { randomUUID } from 'node:crypto'
 import { renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { pathToFileURL } from 'node:url'
 
 const WRITE_INTERVAL_MS = 100
 
-const { values, directory, release } = JSON.parse(process.env.TEST_THRESHOLDS)
-
-// The release 6a84a155 has no table of thresholds, but one object holds its sizes of a broadcast.
-if (release !== undefined) {
-  const exported = await import(pathToFileURL(join(release, 'build/model/broadcast.js')).href)
-  const sizes = Object.values(exported).find((each) => each.sessionsMax !== undefined)
-  sizes.sessionsMax = values.broadcastSessionsMax ?? sizes.sessionsMax
-  sizes.cleanSessionsMax = values.broadcastCleanSessionsMax ?? sizes.cleanSessionsMax
-  sizes.slice = values.broadcastSlice ?? sizes.slice
-}
+const { values, directory, isRelease } = JSON.parse(process.env.TEST_THRESHOLDS)
 
 // `src/domain/thresholds.ts` calls this hook when it is loaded.
 globalThis[Symbol.for('flockmq.thresholds')] = (table) => {
   Object.assign(table.values, values)
+  if (isRelease) return
   // A process id is not unique: threads share it, and a restarted node may reuse it.
   const path = join(directory, randomUUID())
   let written = ''

@@ -158,19 +158,19 @@ export function crossings(): Record<string, number> {
 /**
  * Returns the environment variables that make a node and its workers use `values`, and write their counters to
  * `directory`.
- * @param release the directory of the built release that the node runs, unless it runs the current build
+ * @param isRelease whether the node runs a release, which writes no counters
  */
 export function thresholdEnvironment(
   values: Readonly<Record<string, number>>,
   directory: string,
-  release?: string,
+  isRelease = false,
 ): Record<string, string> {
   checkNames(values)
   mkdirSync(directory, { recursive: true })
   const preload = new URL('./thresholds-preload.js', import.meta.url)
   return {
     NODE_OPTIONS: `${process.env.NODE_OPTIONS ?? ''} --import=${preload.href}`.trim(),
-    TEST_THRESHOLDS: JSON.stringify({ values, directory: resolve(directory), release }),
+    TEST_THRESHOLDS: JSON.stringify({ values, directory: resolve(directory), isRelease }),
   }
 }
 

@@ -23,6 +23,7 @@ import { BrokerWorld } from './world.ts'
 
 const HOUR_MS = 3_600_000
 const YEAR_MS = 365 * 24 * HOUR_MS
+const OLDER_GATES = ALL_GATES.filter((gate) => gate !== 'civil-time')
 const acme = TENANT as TenantId
 
 async function cluster(nodes: number, gates = ALL_GATES): Promise<BrokerWorld> {
@@ -36,10 +37,7 @@ async function cluster(nodes: number, gates = ALL_GATES): Promise<BrokerWorld> {
 
 /** A cluster that was founded without the gate `civil-time`, and was then upgraded with its gates held. */
 async function heldCluster(nodes: number): Promise<BrokerWorld> {
-  const it = await cluster(
-    nodes,
-    ALL_GATES.filter((gate) => gate !== 'civil-time'),
-  )
+  const it = await cluster(nodes, OLDER_GATES)
   await holdGates(it, true)
   it.declare(ALL_GATES)
   return it
@@ -164,18 +162,24 @@ describe.each([1, 3])('on %i nodes', (nodes) => {
     expect(await readStream(it, stream)).toEqual([])
   })
 
-  test('with the gate held, events have their true times after an outage, and keep them when it opens', async () => {
-    const it = await heldCluster(nodes)
+  test('events from before the gate have their true times after an outage, and keep them when it opens', async () => {
+    const it = await cluster(nodes, OLDER_GATES)
     const stream = await createStream(it)
     const trueTimes = [await publish(it)]
     await powerCut(it, 12 * HOUR_MS)
     await it.world.run(5_000)
     trueTimes.push(await publish(it))
-    for (const isHeld of [true, false]) {
-      await holdGates(it, isHeld)
+    for (const isOpen of [false, true]) {
+      if (isOpen) {
+        for (const machine of it.machines) await it.stop(machine)
+        it.declare(ALL_GATES)
+        for (const machine of it.machines) it.start(machine)
+        await it.untilReady()
+        await it.world.runUntil(() => it.machines.every(({ node }) => node!.ranges.isOpen('civil-time')))
+      }
       await it.world.run(2_000)
       for (const machine of it.machines) {
-        expect(machine.node!.ranges.isOpen('civil-time')).toBe(!isHeld)
+        expect(machine.node!.ranges.isOpen('civil-time')).toBe(isOpen)
         const times = (await readStream(it, stream, machine)).map((time) => Date.parse(time))
         expect(times).toEqual(trueTimes.map((ms) => expect.closeTo(ms, -2)))
       }

@@ -52,6 +52,8 @@ export class Machine {
   config = DEFAULT_CONFIG
   /** The feature gates that its node declares. Takes effect at the next start. */
   gates = ALL_GATES
+  /** The version that its node gossips. Takes effect at the next start. */
+  version = '1'
   /** Set if this is a worker process of another machine's node. The test starts and ends it, in place of the pool. */
   worker: { index: number; parent: Machine } | null = null
   /** The CPU quota that the node can read. What it really gets is `EventLoop.cores`. */
@@ -224,7 +226,7 @@ export class Node {
     const context: ServingContext = {
       hostId: machine.hostId,
       dataPath: machine.disk,
-      version: '0',
+      version: machine.version,
       log: watchLog(it, machine.name),
       clock: this.clock.system,
       refuse: fatal,

@@ -12,7 +12,6 @@ import { recordChecks } from '../../../src/runtime/settings/prefix-gates.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
-import { STORING_MS } from './setup.ts'
 import { BrokerWorld } from './world.ts'
 
 const accessOf = ({ node }: Machine) => ({
@@ -44,62 +43,47 @@ async function upgraded(seed: number, nodes: number, beforeUpgrade: (it: BrokerW
   it.declare(ALL_GATES)
   setting.mockRestore()
   for (const machine of it.machines) it.start(machine)
-  await it.untilReady()
+  for (const machine of it.machines) await it.untilListening(machine)
+  await it.world.run(3_000)
   return it
 }
 
 const hold = (it: BrokerWorld) => it.world.resolve(gatesOf(it.machines[0]!).hold(true))
 
-test('with the gates held, the prefixes are ordinary whatever the settings say', async () => {
-  const it = await upgraded(1, 1, hold)
-  const { world, machines } = it
-  machines[0]!.node!.configure({
-    [TENANT]: { presence: true, delayedPublish: true, streamReplay: true, sparkplugAware: true },
-  })
-  await world.run(STORING_MS)
-  for (const topic of ['$delayed/orders', '$delayed/60/orders', '$stream/cam1', '$presence/door', '$sparkplug/a']) {
-    const reader = await connected(it, machines[0]!, { id: 'reader', filters: [topic] })
-    const writer = new ScriptedClient(it, machines[0]!, 4)
-    await world.resolve(writer.connect('writer', { will: { topic, payload: Buffer.from('will'), qos: 1 } }))
-    await world.resolve(writer.publish(topic, 'kept', { retain: true }))
-    writer.leave('cut')
-    await world.run(3_000)
-    const late = await connected(it, machines[0]!, { id: 'late', filters: [topic] })
-    await world.run(1_000)
-    expect([reader.got, late.got], topic).toEqual([['kept', 'will'], ['kept']])
-  }
-})
-
 test.each(fewerInCi([1, 2]))(
   'the release turns a feature off only for the tenants that use its prefix, seed %i',
   async (seed) => {
-    const it = await upgraded(seed, 3, hold)
+    const it = await upgraded(seed, 3, async (it) => {
+      const use = async (tenant: string, filter: string) => {
+        const client = new ScriptedClient(it, it.machines[1]!)
+        await it.world.resolve(client.connect('user', { username: `${tenant}/u`, ...PERSISTENT_SESSION }))
+        await it.world.resolve(client.subscribe(filter))
+        return client
+      }
+      ;(await use('offline', '$stream/+/video')).leave('disconnect')
+      await use('shared', '$share/g/$delayed/#')
+      await use('explicit', '$delayed/#')
+      await use(TENANT, '$delayed/orders')
+      await it.world.resolve((await use('retained', '#')).publish('$stream/cam1', 'x', { retain: true }))
+      await it.world.resolve((await use('near', '$delayed')).publish('$streams/a', 'x', { retain: true }))
+      await hold(it)
+    })
     const { world, machines } = it
     const [first, second, third] = machines as [Machine, Machine, Machine]
     const log = vi.spyOn(it, 'recordLog')
     for (const machine of machines) {
       machine.node!.settings.configure({ explicit: { delayedPublish: true } })
     }
-    const use = async (tenant: string, filter: string) => {
-      const client = new ScriptedClient(it, second)
-      await world.resolve(client.connect('user', { username: `${tenant}/u`, ...PERSISTENT_SESSION }))
-      await world.resolve(client.subscribe(filter))
-      return client
-    }
-    ;(await use('offline', '$stream/+/video')).leave('disconnect')
-    await use('shared', '$share/g/$delayed/#')
-    await use('explicit', '$delayed/#')
-    await world.resolve((await use('retained', '#')).publish('$stream/cam1', 'x', { retain: true }))
-    await world.resolve((await use('near', '$delayed')).publish('$streams/a', 'x', { retain: true }))
-    const reader = await connected(it, first, { id: 'reader', filters: ['$delayed/orders'] })
-    const writer = new ScriptedClient(it, third, 4)
-    await world.resolve(writer.connect('writer'))
     const takenOver = vi.fn()
     for (const { node } of machines) {
       node!.ranges.meta.follow(() => node!.settings.of(TENANT as TenantId).delayedPublish && takenOver())
     }
 
     const released = gatesOf(second).hold(false)
+    await world.runUntil(() => machines.every(({ node }) => node!.admin.health().ready))
+    const reader = await connected(it, first, { id: 'user', ...PERSISTENT_SESSION })
+    const writer = new ScriptedClient(it, third, 4)
+    await world.resolve(writer.connect('writer'))
     const sent = Array.from({ length: 100 }, (_, i) => String(i))
     for (const payload of sent) await world.resolve(writer.publish('$delayed/orders', payload))
     await world.resolve(released)

@@ -1,6 +1,6 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
-import { ALL_GATES, type Gate, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
+import { ALL_GATES, type Gate } from '../../../src/cluster/feature-gates.ts'
 import { Router } from '../../../src/mqtt/routing/router.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import type { Machine } from './node.ts'
@@ -123,14 +123,6 @@ function failAfterRouting(origin: string): string[] {
   })
   return attempts
 }
-
-test('while an older node could not recognize a retransmission, it goes only to queues', async () => {
-  const setup = await cluster(gatesOfRelease('0.6.0'))
-  const clean = await setup.subscriber(setup.machines[1], 'clean', 't', 2)
-  const stored = await setup.subscriber(setup.machines[1], 'stored', 't', 2, PERSISTENT_SESSION)
-  await retransmitAfterKill(setup)
-  expect([clean.got, stored.got]).toEqual([payloads(10), payloads(20)])
-})
 
 test.each([
   ['another payload', 'new', false, ['old', 'new']],

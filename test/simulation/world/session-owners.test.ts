@@ -24,13 +24,11 @@ async function started(release: Parameters<typeof gatesOfRelease>[0], nodes: num
   return it
 }
 
-async function restartEach(it: BrokerWorld): Promise<void> {
-  for (const machine of it.machines) {
-    await it.stop(machine)
-    it.start(machine)
-    await it.untilReady()
-    await it.world.run(3_000)
-  }
+async function restartAll(it: BrokerWorld): Promise<void> {
+  for (const machine of it.machines) await it.stop(machine)
+  for (const machine of it.machines) it.start(machine)
+  await it.untilReady()
+  await it.world.run(3_000)
 }
 
 /** Queues a message for a device, upgrades the cluster, and connects the device with another user name. */
@@ -40,7 +38,7 @@ async function renamedAfterUpgrade(it: BrokerWorld) {
   ;(await connected(it, machine!, { id: 'device', filters: ['t'], ...login('token-1') })).leave('disconnect')
   await it.world.resolve((await connected(it, machine!, { id: 'publisher' })).publish('t', 'queued'))
   it.declare(ALL_GATES)
-  await restartEach(it)
+  await restartAll(it)
   expect(machine!.node!.ranges.meta.state.isOpen('session-owners')).toBe(true)
   const device = new ScriptedClient(it, machine!)
   const { code, present } = await it.world.resolve(device.connect('device', login('token-2')))
@@ -51,7 +49,7 @@ async function renamedAfterUpgrade(it: BrokerWorld) {
 test.each([1, 2])('%i nodes of 0.3.0: a device whose user name changes keeps its session', async (nodes) => {
   const it = await started('0.3.0', nodes)
   expect(await renamedAfterUpgrade(it)).toEqual({ code: 0, present: true, got: ['queued'] })
-  await restartEach(it)
+  await restartAll(it)
   const ownersOn = ({ node }: Machine) =>
     [TENANT, 'default'].map((each) => node!.settings.of(each as TenantId).sessionOwner)
   for (const machine of it.machines) expect(ownersOn(machine)).toEqual(['client-id', 'client-id'])

@@ -213,14 +213,14 @@ test('5,000 tenants are stored with a few decisions for each', { tags: 'long' },
 test('when the gate opens, the values that keep the most stay in force throughout', { tags: 'long' }, async () => {
   const older = ALL_GATES.filter((gate) => gate !== 'stored-settings')
   const files = [limits(10, 60), [...limits(20, 60), 'tenants.acme.queueQos0=true'], limits(10, 600)]
-  const { it, machines, restart, expectInForce, status } = await cluster(files, older)
+  const { it, machines, expectInForce, status } = await cluster(files, older)
   const changes: string[] = []
-  for (const machine of machines) {
-    machine.gates = ALL_GATES
-    await restart(machine)
-    expectInForce({ queueMessagesMax: 20, sessionExpirySecondsMax: 600, queueQos0: true }, 'acme')
-    machine.node!.settings.onChange((tenant) => changes.push(tenant))
-  }
+  for (const machine of machines) await it.stop(machine)
+  it.declare(ALL_GATES)
+  for (const machine of machines) it.start(machine)
+  await it.world.runUntil(() => machines.every(({ node }) => node!.isListening && node!.admin.health().ready))
+  expectInForce({ queueMessagesMax: 20, sessionExpirySecondsMax: 600, queueQos0: true }, 'acme')
+  for (const machine of machines) machine.node!.settings.onChange((tenant) => changes.push(tenant))
   await it.world.run(5_000)
   expect(status('tenants.default.queueMessagesMax')).toContain('is 20, from the file of b')
   expect(changes).toEqual([])

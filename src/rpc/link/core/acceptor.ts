@@ -38,6 +38,8 @@ export interface AcceptorOptions {
    * authenticated peers can create one.
    */
   sessionsMax: number
+  /** The peers whose release is too old. Default: none. */
+  refused?: ReadonlySet<string>
 }
 
 /**
@@ -263,6 +265,10 @@ export class Acceptor {
     const signed = transcript('initiator', handshake.hello, handshake.challenge, proof.terms)
     if (!authenticator.verify(signed, proof.proof)) {
       this.#refuse(connection, 'not-authenticated')
+      return
+    }
+    if (this.#options.refused?.has(hello.node)) {
+      this.#refuse(connection, 'version')
       return
     }
     const offer = this.#options.codec.decodeTerms(proof.terms)

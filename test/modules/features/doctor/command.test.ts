@@ -6,7 +6,6 @@ import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import type { Bundle } from '../../../../src/features/doctor/bundle.ts'
 import type { DoctorReport } from '../../../../src/features/doctor/report.ts'
-import { isInHistory, obtainRelease, RELEASES } from '../../../compat/release.ts'
 import { using } from '../../../support/fleet.ts'
 import type { NodeProcess } from '../../../support/node-process.ts'
 import { until } from '../../../support/wait.ts'
@@ -186,28 +185,3 @@ test('workers are probed, and their warnings reach the bundle', { tags: 'long' }
     })
   })
 })
-
-for (const release of [RELEASES[0], RELEASES[4]]) {
-  test(`a node of release ${release} is probed, and listed as not checked`, {
-    tags: 'long',
-    skip: !isInHistory(release),
-  }, async () => {
-    await using(async (fleet) => {
-      const old = fleet.add([], { program: obtainRelease(release, undefined, fleet.directory).program })
-      await old.start()
-      const node = fleet.add(['--seed', old.address])
-      await node.start()
-      await until(async () =>
-        expect(await reportOf(node)).toMatchObject({
-          findings: [{ check: 'versions' }],
-          nodes: [{ state: 'older-release' }, { state: 'checked' }],
-          ports: Array(3).fill({ outcome: 'ok' }),
-        }),
-      )
-      expect(await runCli(['doctor', '--api', old.api])).toMatchObject({
-        code: 1,
-        stderr: expect.stringContaining('older release'),
-      })
-    })
-  })
-}

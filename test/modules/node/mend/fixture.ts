@@ -41,7 +41,7 @@ export async function startSingle(data: string, engine: string): Promise<SingleN
   const machine = { hostName: 'test', memoryBytes: totalmem(), cores: 1 }
   const { config } = loadConfig({ file: null, settings, environment: {}, machine })
   const { hostId, path, lock } = openDataDirectory(data)
-  const node = await startNode(config, { log: silentLogger, hostId, dataPath: path, version: 'test' })
+  const node = await startNode(config, { log: silentLogger, hostId, dataPath: path, version: '1.0.0-test' })
   const portOf = (listener: string) =>
     /:(\d+)\/?$/.exec(node.listeners.find(({ name }) => name === listener)!.address)![1]
   const clients: Client[] = []

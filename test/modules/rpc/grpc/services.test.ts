@@ -66,7 +66,7 @@ const matched = (nodeId: string) => ({ nodeId }) as MatchResponse
 const never = () => new Promise<never>(() => {})
 
 function addMember(name: string, rpc: string, roles = ['dist']): Member {
-  const member = { id: name, name, rpc, roles, state: 'alive' } as unknown as Member
+  const member = { id: name, name, rpc, roles, state: 'alive', version: '1' } as unknown as Member
   members.push(member)
   return member
 }

@@ -38,7 +38,7 @@ export async function processTarget(shape: Shape, upgrade?: Upgrade): Promise<Cl
     const first = upgrade
       ? {
           program: upgrade.release.program,
-          env: thresholdEnvironment(shape.thresholds, directory, upgrade.release.root),
+          env: thresholdEnvironment(shape.thresholds, directory, true),
         }
       : { env, set }
     if (shape.nodes === 1) fleet.add([], first)

@@ -42,7 +42,12 @@ export class Supervisor {
   constructor(it: BrokerWorld, machine: Machine) {
     this.#it = it
     this.#machine = machine
-    this.#context = { log: watchLog(it, machine.name), hostId: machine.hostId, dataPath: NO_DIRECTORY, version: '0' }
+    this.#context = {
+      log: watchLog(it, machine.name),
+      hostId: machine.hostId,
+      dataPath: NO_DIRECTORY,
+      version: machine.version,
+    }
     this.repair = new UnsavedRepair(this.#context, it.world.clock)
     machine.config = configOf([`store.scrubIntervalMs=${SCRUB_INTERVAL_MS}`])
     machine.storage = (disk) => this.#open(disk)
