@@ -133,7 +133,7 @@ describe('the source tree', () => {
     const unmatched = (below: string) =>
       foldersOf(`test/modules/${below}`).filter((name) => !foldersOf(`src/${below}`).includes(name))
     expect(unmatched('')).toEqual(['bench'])
-    // `notes` is the example service of src/features/README.md.
+    // `notes` is the example feature of src/features/README.md.
     expect(unmatched('features')).toEqual(['notes'])
   })
 
@@ -219,7 +219,7 @@ describe('planted violations of the layer table are caught', () => {
     ['src/features/bans/cli/x.ts', "import { a } from '../../../cli/daemon.ts'", 'above features'],
     ['src/features/bans/cli/x.ts', "import { a } from '../routes.ts'", 'only types'],
     ['src/features/bans/x.ts', "import { a } from '../rules/index.ts'", 'only through src/features/'],
-    ['src/features/stream/x.ts', "import type { A } from '../../node/services.ts'", 'above features'],
+    ['src/features/stream/x.ts', "import type { A } from '../../node/data-plane.ts'", 'above features'],
     ['src/features/stream/x.ts', "import { a } from '../../inbox/client.ts'", 'only through src/inbox/index.ts'],
     ['src/node/x.ts', "import { a } from '../features/stream/index.ts'", 'only through src/features/'],
     ['src/cli/x.ts', "import { a } from '../features/index.ts'", 'only types'],

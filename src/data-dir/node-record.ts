@@ -31,7 +31,7 @@ export interface NodeRecord {
   storeNumber?: number
   /** A write batch that was durable in the store. */
   batch: number
-  /** The services with a range whose only voter is on this node, and that no learner can take over. Null if unknown. */
+  /** The key spaces with a range whose only voter is on this node, and that no learner can take over. Null if unknown. */
   lastCopies: string[] | null
   /** The other ranges whose only voter is on this node, each with the node that can take it over. */
   heirs: Record<string, string>

@@ -29,7 +29,7 @@ export interface RepairView {
   isRegistered: boolean
   /** The ranges that have a leader. */
   ranges: readonly Range[]
-  /** The ranges without a leader, and the services that have keys in no known range. */
+  /** The ranges without a leader, and the key spaces that have keys in no known range. */
   leaderless: readonly string[]
   /** The other live nodes that have a store, each with its report if it has damage. */
   peers: ReadonlyMap<string, DamageReport | null>

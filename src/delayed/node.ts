@@ -21,8 +21,8 @@ export interface DelayedOptions
   space: KeySpace
 }
 
-/** The `delayed` service of one node: its replicas, its client, and the scheduler for the ranges that it leads. */
-export class DelayedService implements MetricSource {
+/** The delayed messages of one node: its replicas, its client, and the scheduler for the ranges that it leads. */
+export class DelayedNode implements MetricSource {
   readonly client: DelayedStoreClient
   readonly #options: DelayedOptions
   readonly #observer = new DelayedObserver()

@@ -9,7 +9,7 @@ export type NodeId = Brand<'NodeId'>
 export type TenantId = Brand<'TenantId'>
 /** Name of a persistent session's queue: the client id, unique within the tenant. */
 export type InboxId = Brand<'InboxId'>
-/** Identifies a range, which is one shard of a service's key space. */
+/** Identifies a range, which is one shard of a key space. */
 export type RangeId = Brand<'RangeId'>
 /** The tenant of connections that do not specify one. */
 export const DEFAULT_TENANT = 'default' as TenantId

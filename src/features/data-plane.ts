@@ -18,13 +18,13 @@ import type { StoredTotals } from '../telemetry/node-stats.ts'
 import type { TenantStates } from '../tenant/index.ts'
 import type { UsageView } from '../tenant/usage/usage-view.ts'
 import type { RunningFeature } from './descriptor.ts'
-import type { ServiceParts } from './index.ts'
+import type { FeatureParts } from './index.ts'
 
 /**
- * The stateful parts of a node: the MQTT core, and the services of `features/index.ts` that run on it. The core is
+ * The stateful parts of a node: the MQTT core, and the features of `index.ts` that run on it. The core is
  * `dist` (subscription routes), `inbox` (persistent sessions), `retain` (retained messages) and the router.
  */
-export interface Services extends MetricSource {
+export interface DataPlane extends MetricSource {
   /** Statistics of the ranges that this node leads. */
   stored(): StoredTotals
   storedByTenant(scope?: 'led' | 'replicas'): {
@@ -35,7 +35,7 @@ export interface Services extends MetricSource {
     MqttParts,
     'router' | 'table' | 'inbox' | 'retain' | 'routes' | 'hlc' | 'traffic' | 'delay' | 'metadata' | 'scheduler'
   > &
-    ServiceParts & {
+    FeatureParts & {
       /** The client registry. Null if this node accepts no MQTT clients. */
       clients: MqttParts['clients'] | null
       userConnections: UserConnections
@@ -55,7 +55,7 @@ export interface Services extends MetricSource {
       }
       retain: { readonly exporter: RetainExporter; readonly restorer: RetainRestorer; readonly tree: RetainedTree }
     }
-  /** One entry for each descriptor in `SERVICES`, in the same order. */
+  /** One entry for each descriptor in `FEATURES`, in the same order. */
   running: readonly RunningFeature[]
   health(): Health
   /** @param msMax how long to wait for the wills of ended sessions to be published and their routes to be removed */

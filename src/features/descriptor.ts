@@ -1,4 +1,4 @@
-/** What a stored service declares, and what the node gives it. README.md describes how to add one. */
+/** What a feature with stored data declares, and what the node gives it. README.md describes how to add one. */
 
 import type { ApiRoute } from '../api/index.ts'
 import type { BanList } from '../auth/index.ts'
@@ -21,10 +21,10 @@ import type { KeySpace, RangeClient } from '../kv/client/client.ts'
 import type { MetaAccess } from '../kv/controller/meta-settings.ts'
 import type { ReadBudget } from '../kv/flow/read-budget.ts'
 import type { ReadScheduler } from '../kv/flow/read-scheduler.ts'
-import type { KeySpaceName } from '../kv/key-spaces.ts'
+import type { LazyKeySpaceName } from '../kv/key-spaces.ts'
 import type { Mend } from '../kv/mend/mend.ts'
 import type { MetaObserver, Setting } from '../kv/meta/index.ts'
-import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
+import type { Coprocessor, KeySpaceName, RangeDescriptor, RangeObserver } from '../kv/range/coprocessor.ts'
 import type { Reconciler } from '../kv/range/reconcile.ts'
 import type { ErasedCoprocessor } from '../kv/store/erased-types.ts'
 import type { ServeOptions } from '../kv/store/store.ts'
@@ -40,22 +40,22 @@ import type { UsageMeter } from './tenant/quota-sync.ts'
 
 /** The members other than `open` need no running node, so offline commands such as `check` can use them. */
 export interface FeatureDescriptor {
-  /** The service's own ranges. No column family can be added, so a new service uses `sections` instead. */
+  /** The feature's own ranges. No column family can be added, so a new feature uses `sections` instead. */
   keySpace?: StoredKeySpace
-  /** The sections of the cluster metadata that hold the service's user data. */
+  /** The sections of the cluster metadata that hold the feature's user data. */
   sections?: readonly StoredSection[]
-  /** The catalog of its definitions. When a tenant is deleted, these go before any service's `tenantData`. */
+  /** The catalog of its definitions. When a tenant is deleted, these go before any feature's `tenantData`. */
   catalog?: CatalogKind<CatalogEntry>
-  /** How the service's data is backed up and restored. For one of its `sections`, use `sectionStage`. */
+  /** How the feature's data is backed up and restored. For one of its `sections`, use `sectionStage`. */
   backup?: BackupStage | readonly BackupStage[]
-  /** For a service without a key space: stores lost records again, before and after a mend reconciles the key spaces. */
+  /** For a feature without a key space: stores lost records again, before and after a mend reconciles the key spaces. */
   mend?: { before(mend: Mend): void; after(mend: Mend): void }
-  /** Opens the service in one process of a node, which may be a worker. The router does not exist yet. */
+  /** Opens the feature in one process of a node, which may be a worker. The router does not exist yet. */
   open(context: FeatureContext): RunningFeature
 }
 
 export interface StoredKeySpace {
-  name: Exclude<ServiceName, 'cluster'>
+  name: Exclude<KeySpaceName, 'cluster'>
   /** How its data is read from a damaged store. Absent if a backup does not hold it. */
   salvage?: KeySpaceSalvage
   /** Its invariants, for `check`, for the mend of a last copy and for `salvage`. */
@@ -85,7 +85,7 @@ export interface StoredSection {
   verify?(setting: Setting): void
 }
 
-/** The parts of a node that exist before its services open. `dist`, `inbox` and `retain` are the MQTT core. */
+/** The parts of a node that exist before its features open. `dist`, `inbox` and `retain` are the MQTT core. */
 export interface FeatureContext {
   node: string
   clock: Clock
@@ -101,7 +101,7 @@ export interface FeatureContext {
   /** Like `ranges.serve`, but the ranges also report their queueing delay to admission control. */
   serve: FeatureRanges['serve']
   /** Returns the ids of the ranges of a key space that this node leads. */
-  ledIds(keySpace: ServiceName): ReadonlySet<string>
+  ledIds(keySpace: KeySpaceName): ReadonlySet<string>
   peers: Peers
   dist: DistService
   /** False on a node that has no copy of the routes, and so cannot route messages. */
@@ -117,8 +117,8 @@ export interface FeatureContext {
   barriers: Barriers
   /** Counts traffic for the tenants' bills. */
   meter: TrafficMeter
-  /** The key spaces whose bytes are billed. A service adds its own when it opens. */
-  rangeBytes: Map<ServiceName, RangeBytes>
+  /** The key spaces whose bytes are billed. A feature adds its own when it opens. */
+  rangeBytes: Map<KeySpaceName, RangeBytes>
   usage: UsageOptions
   bans?: BanList | undefined
 }
@@ -128,7 +128,7 @@ export interface UsageOptions {
   spool?: UsageSpool | undefined
 }
 
-/** The replicated storage, as a service uses it. */
+/** The replicated storage, as a feature uses it. */
 export interface FeatureRanges {
   serve<Command, Response, Query, QueryResult, Effect>(
     coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>,
@@ -142,20 +142,20 @@ export interface FeatureRanges {
   /** The configurations of the other nodes. By default, there are none. */
   clusterSettings?: PeerConfigurations
   /** Returns the ranges of a key space that this node leads. */
-  led(service: ServiceName): readonly RangeDescriptor[]
+  led(keySpace: KeySpaceName): readonly RangeDescriptor[]
   /** Returns a key space that is created on first use. */
-  keySpace(name: KeySpaceName): KeySpace
+  keySpace(name: LazyKeySpaceName): KeySpace
   /** Whether a feature gate is open. */
   isOpen(gate: Gate): boolean
 }
 
-/** A service in one process. The node calls `start`, `configuration`, `routes`, `drain` and `stop` in this order. */
+/** A feature in one process. The node calls `start`, `configuration`, `routes`, `drain` and `stop` in this order. */
 export interface RunningFeature extends MetricSource {
-  /** The objects that the service offers to the MQTT server. They are added to `Services.parts`. */
+  /** The objects that the feature offers to the MQTT server. They are added to `Services.parts`. */
   parts?: object
-  /** The service's rows in the publish stage: its topic prefixes, the rules step, and its kinds of receivers. */
+  /** The feature's rows in the publish stage: its topic prefixes, the rules step, and its kinds of receivers. */
   prefixes?: readonly TopicPrefix[]
-  /** At most one service supplies this step. */
+  /** At most one feature supplies this step. */
   rules?: RulesRow
   receivers?: readonly Receiver[]
   /** Stored data that counts against the tenants' quotas. */
@@ -164,16 +164,16 @@ export interface RunningFeature extends MetricSource {
   tenantData: TenantData
   /** Starts the background work. */
   start?(router: Router): void
-  configuration?: ServiceConfiguration
+  configuration?: FeatureConfiguration
   /** Returns the routes under `/api/v1`. Each declares its `role`. The API authorizes, audits and documents them. */
   routes?(context: RouteContext): readonly ApiRoute[]
-  /** Finishes the work in flight, for at most `msMax`. The other services and the links still run. */
+  /** Finishes the work in flight, for at most `msMax`. The other features and the links still run. */
   drain?(msMax: number): Promise<void>
   stop?(): void
 }
 
-/** How a service follows the configuration file. Only the main process of a node calls these methods. */
-export interface ServiceConfiguration {
+/** How a feature follows the configuration file. Only the main process of a node calls these methods. */
+export interface FeatureConfiguration {
   /** Applies the file at start-up, and after each reload. */
   apply(config: Config, ambiguous?: LoadedConfig['ambiguous']): void
   /** Resolves when the file is in effect, or after `msMax`. At start-up, the listeners open only afterwards. */

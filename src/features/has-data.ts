@@ -10,12 +10,12 @@ import { ACCESS_TABLES } from '../kv/records/index.ts'
 import { decodeRecordKey, readNumber, recordBounds, recordKey } from '../kv/records/schema.ts'
 import { COMMON_SECTION, TENANT_SECTION } from '../runtime/settings/tenant-records.ts'
 import type { StoredKeySpace, StoredSection } from './descriptor.ts'
-import { SERVICES } from './index.ts'
+import { FEATURES } from './index.ts'
 import { STATE_SECTION } from './tenant/state-records.ts'
 import { TRAFFIC_SECTION } from './traffic/records.ts'
 import { DECLARED_ROLES_SECTION, keyOfRole } from './users/configured-roles.ts'
 
-/** The sections with user data that belong to no registered service. */
+/** The sections with user data that belong to no descriptor. */
 const SECTIONS: readonly StoredSection[] = [
   { name: CONNECTORS_SECTION, isConfigured: (value) => isDeclared(decodeRecord(value)) },
   { name: TENANT_SECTION },
@@ -35,8 +35,8 @@ export function hasStoredData(engine: Engine): boolean {
   try {
     return (
       hasRecords(engine) ||
-      [...SECTIONS, ...SERVICES.flatMap(({ sections = [] }) => sections)].some((each) => hasSettings(engine, each)) ||
-      SERVICES.some(({ keySpace }) => keySpace !== undefined && hasAny(engine, keySpace.name, {}, keySpace.isUserData))
+      [...SECTIONS, ...FEATURES.flatMap(({ sections = [] }) => sections)].some((each) => hasSettings(engine, each)) ||
+      FEATURES.some(({ keySpace }) => keySpace !== undefined && hasAny(engine, keySpace.name, {}, keySpace.isUserData))
     )
   } catch (error) {
     if (error instanceof DamageError || error instanceof BrokerError) return true

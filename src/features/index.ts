@@ -1,28 +1,28 @@
-import { delayedService } from './delayed/index.ts'
+import { delayedFeature } from './delayed/index.ts'
 import type { FeatureDescriptor } from './descriptor.ts'
-import { distService } from './dist/index.ts'
-import { groupsService } from './groups/index.ts'
-import { inboxService } from './inbox/index.ts'
-import { presenceService } from './presence/index.ts'
-import { retainService } from './retain/index.ts'
-import { rulesService } from './rules/index.ts'
-import { streamService } from './stream/index.ts'
-import { usageService } from './usage/index.ts'
+import { distFeature } from './dist/index.ts'
+import { groupsFeature } from './groups/index.ts'
+import { inboxFeature } from './inbox/index.ts'
+import { presenceFeature } from './presence/index.ts'
+import { retainFeature } from './retain/index.ts'
+import { rulesFeature } from './rules/index.ts'
+import { streamFeature } from './stream/index.ts'
+import { usageFeature } from './usage/index.ts'
 
-/** To register a service, add its descriptor here. Services open, start and stop in this order. */
+/** To register a feature, add its descriptor here. Features open, start and stop in this order. */
 const REGISTERED = [
-  distService,
-  inboxService,
-  retainService,
-  delayedService,
-  streamService,
-  groupsService,
-  presenceService,
-  rulesService,
-  usageService,
+  distFeature,
+  inboxFeature,
+  retainFeature,
+  delayedFeature,
+  streamFeature,
+  groupsFeature,
+  presenceFeature,
+  rulesFeature,
+  usageFeature,
 ] as const
 
-export const SERVICES: readonly FeatureDescriptor[] = REGISTERED
+export const FEATURES: readonly FeatureDescriptor[] = REGISTERED
 
 type Running = ReturnType<(typeof REGISTERED)[number]['open']>
 export type Intersection<Union> = (Union extends unknown ? (each: Union) => void : never) extends (
@@ -31,8 +31,8 @@ export type Intersection<Union> = (Union extends unknown ? (each: Union) => void
   ? All
   : never
 
-/** The `parts` of all services, as one object. */
-export type ServiceParts = Intersection<Extract<Running, { parts: object }>['parts']>
+/** The `parts` of all features, as one object. */
+export type FeatureParts = Intersection<Extract<Running, { parts: object }>['parts']>
 
-/** The routes of all services. */
-export type ServiceRoute = ReturnType<Extract<Running, { routes: unknown }>['routes']>[number]
+/** The routes of all features. */
+export type FeatureRoute = ReturnType<Extract<Running, { routes: unknown }>['routes']>[number]

@@ -7,11 +7,11 @@ import { type MetadataSources, nameMetadata, restoreMetadata, restoreRevisions }
 import { mendRanges, nameLogRecord, nameRangeRecord, type RangeMendOptions } from '../kv/mend/ranges.ts'
 import { reconcileMeta } from '../kv/meta/index.ts'
 import { readTotals, SETTINGS, settingBounds, totalsKey } from '../kv/meta/schema.ts'
-import type { ServiceName } from '../kv/range/coprocessor.ts'
+import type { KeySpaceName } from '../kv/range/coprocessor.ts'
 import type { Reconciler } from '../kv/range/reconcile.ts'
 import type { RecordTable } from '../kv/records/contract.ts'
 import { COMMON_SECTION, TENANT_SECTION } from '../runtime/settings/tenant-records.ts'
-import { SERVICES } from './index.ts'
+import { FEATURES } from './index.ts'
 import { STATE_SECTION } from './tenant/state-records.ts'
 
 /** What a node knows without its database. */
@@ -20,9 +20,9 @@ export interface MendSources extends MetadataSources, Pick<RangeMendOptions, 'no
   emptySections?: readonly string[]
 }
 
-const KEY_SPACES = SERVICES.flatMap(({ keySpace }) => keySpace ?? [])
-const SECTIONS = SERVICES.flatMap(({ sections = [] }) => sections)
-export const RECONCILERS: Partial<Record<ServiceName, Reconciler>> = {
+const KEY_SPACES = FEATURES.flatMap(({ keySpace }) => keySpace ?? [])
+const SECTIONS = FEATURES.flatMap(({ sections = [] }) => sections)
+export const RECONCILERS: Partial<Record<KeySpaceName, Reconciler>> = {
   ...Object.fromEntries(KEY_SPACES.map(({ name, reconcile }) => [name, reconcile])),
   cluster: (pass) =>
     reconcileMeta(pass, (setting) => SECTIONS.find(({ name }) => name === setting.section)?.verify?.(setting)),
@@ -43,12 +43,12 @@ export function mendNode(mend: Mend, sources: MendSources): void {
   denyLostPermissions(mend, sources.emptyTables)
   mendConnectors(mend)
   for (const keySpace of KEY_SPACES) keySpace.restore?.(mend)
-  for (const service of SERVICES) service.mend?.before(mend)
+  for (const feature of FEATURES) feature.mend?.before(mend)
   // A node that has its settings in memory has restored them all.
   if (sources.remembered.revision === 0) denyLostRestrictions(mend, sources.emptySections ?? [])
   restoreRevisions(mend, sources)
-  for (const [name, reconcile] of Object.entries(RECONCILERS)) mend.reconcile(name as ServiceName, reconcile)
-  for (const service of SERVICES) service.mend?.after(mend)
+  for (const [name, reconcile] of Object.entries(RECONCILERS)) mend.reconcile(name as KeySpaceName, reconcile)
+  for (const feature of FEATURES) feature.mend?.after(mend)
 }
 
 /** Names the damaged record, or the ends of the damaged span, by tenant, topic or client id. */

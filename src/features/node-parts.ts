@@ -16,12 +16,12 @@ import type { WorkerPool } from '../runtime/workers/pool.ts'
 import { NodeRedirector } from '../runtime/workers/redirector.ts'
 import type { LeveledLogger } from '../telemetry/logging.ts'
 import type { NodeClient } from './cluster/node-service/client.ts'
-import type { Services } from './data-plane.ts'
+import type { DataPlane } from './data-plane.ts'
 import type { DiagnosticsClient } from './diagnostics/service/client.ts'
 import type { Departure } from './maintenance/departure.ts'
 import type { ApiPublisher } from './messages/publisher.ts'
 
-/** The running components of a node. The wiring code builds the node's services and HTTP routes from them. */
+/** The running components of a node. The wiring code builds the node's gRPC services and HTTP routes from them. */
 export interface NodeParts {
   config: Config
   context: ServingContext
@@ -29,7 +29,7 @@ export interface NodeParts {
   /** Calls the Node service of any node. */
   nodeClient: NodeClient
   ranges: RangeNode
-  services: Services
+  dataPlane: DataPlane
   plugins: Plugins
   /** The MQTT server, or null if this node has no mqtt role. */
   mqtt: MqttServer | null

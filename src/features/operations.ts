@@ -13,7 +13,7 @@ import { startDiagnostics, wireDiagnostics } from './diagnostics/wiring.ts'
 import { wireDoctor } from './doctor/wiring.ts'
 import { wireEvents } from './events/wiring.ts'
 import { startInbox } from './inbox/wiring.ts'
-import type { Intersection, ServiceRoute } from './index.ts'
+import type { FeatureRoute, Intersection } from './index.ts'
 import { wireMaintenance, wireRebalance } from './maintenance/wiring.ts'
 import { ApiPublisher } from './messages/publisher.ts'
 import { wireMessages, wireRequests } from './messages/wiring.ts'
@@ -45,7 +45,7 @@ const WIRINGS = [
   wireQueues,
   wireEvents,
   wireDiagnostics,
-  wireStoredServices,
+  wireDescriptors,
   wireConfig,
   wireRebalance,
   wireTraffic,
@@ -81,8 +81,8 @@ export function wireRoutes(node: Omit<Needed, keyof Shared>): ApiRoute[] {
 }
 
 function openShared(node: NodeParts): Shared {
-  const { config, cluster, ranges, services, plugins, clock } = node
-  const { router, hlc } = services.parts
+  const { config, cluster, ranges, dataPlane, plugins, clock } = node
+  const { router, hlc } = dataPlane.parts
   const { packetBytesMax } = config.mqtt.limits
   const memory = cluster.callerMemory
   return {
@@ -93,8 +93,8 @@ function openShared(node: NodeParts): Shared {
   }
 }
 
-/** A stored service is wired by its descriptor. */
-function wireStoredServices({ cluster, services, mqtt }: NodeParts): ServiceRoute[] {
+/** A feature that has a descriptor is wired by it. */
+function wireDescriptors({ cluster, dataPlane, mqtt }: NodeParts): FeatureRoute[] {
   const context = { names: cluster.names, rpc: cluster.services, hasClients: mqtt !== null }
-  return services.running.flatMap((service) => service.routes?.(context) ?? []) as ServiceRoute[]
+  return dataPlane.running.flatMap((feature) => feature.routes?.(context) ?? []) as FeatureRoute[]
 }

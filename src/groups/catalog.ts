@@ -26,7 +26,7 @@ export interface GroupCatalogParts extends ChangeParts {
     meta: MetaAccess['local']
     metaRanges: MetaAccess['meta']
     clusterSettings?: PeerConfigurations
-    led(service: 'cluster'): readonly unknown[]
+    led(keySpace: 'cluster'): readonly unknown[]
   }
   node: string
   log: Logger

@@ -1,7 +1,7 @@
 import type { Gate } from '../cluster/feature-gates.ts'
 
 export interface KeySpaceDeclaration {
-  /** The node role that hosts the ranges. The balancer rules of the service with that name are the defaults. */
+  /** The node role that hosts the ranges. The balancer rules of the key space with that name are the defaults. */
   role: 'dist' | 'inbox' | 'retain'
   /** The feature gate that must be open before the first range is created. */
   gate: Gate
@@ -14,34 +14,34 @@ export interface KeySpaceDeclaration {
 }
 
 /**
- * The key spaces that are created on first use. Each is a service with its own ranges and column family. Names consist
+ * The lazy key spaces, which are created on first use. Each has its own ranges and column family. Names consist
  * of lowercase letters. Only append to this table: the wire and disk formats depend on the positions.
  */
-export const KEY_SPACES = {
+export const LAZY_KEY_SPACES = {
   delayed: { role: 'inbox', gate: 'delayed', rocksdb: { compaction: 'universal', memtable: 0.08, cache: 0.1 } },
   stream: { role: 'inbox', gate: 'streams', rocksdb: { compaction: 'level', memtable: 0.25, cache: 0.5, bulk: true } },
 } as const satisfies Record<string, KeySpaceDeclaration>
 
-export type KeySpaceName = keyof typeof KEY_SPACES
-export const KEY_SPACE_NAMES = Object.keys(KEY_SPACES) as readonly KeySpaceName[]
+export type LazyKeySpaceName = keyof typeof LAZY_KEY_SPACES
+export const LAZY_KEY_SPACE_NAMES = Object.keys(LAZY_KEY_SPACES) as readonly LazyKeySpaceName[]
 
-export function isKeySpace(name: string): name is KeySpaceName {
-  return Object.hasOwn(KEY_SPACES, name)
+export function isLazyKeySpace(name: string): name is LazyKeySpaceName {
+  return Object.hasOwn(LAZY_KEY_SPACES, name)
 }
 
-/** Whether a service is a key space that is declared as `bulk`. */
-export function isBulk(service: string): boolean {
-  if (!isKeySpace(service)) return false
-  const { rocksdb }: KeySpaceDeclaration = KEY_SPACES[service]
+/** Whether a key space is declared as `bulk`. */
+export function isBulk(keySpace: string): boolean {
+  if (!isLazyKeySpace(keySpace)) return false
+  const { rocksdb }: KeySpaceDeclaration = LAZY_KEY_SPACES[keySpace]
   return rocksdb.bulk === true
 }
 
-/** Returns the node role that hosts a service's ranges. */
-export function roleOf(service: string): string {
-  return isKeySpace(service) ? KEY_SPACES[service].role : service
+/** Returns the node role that hosts a key space's ranges. */
+export function roleOf(keySpace: string): string {
+  return isLazyKeySpace(keySpace) ? LAZY_KEY_SPACES[keySpace].role : keySpace
 }
 
-/** Returns `roles`, followed by the key spaces that a node with these roles hosts. */
-export function withKeySpaces(roles: readonly string[]): string[] {
-  return [...roles, ...KEY_SPACE_NAMES.filter((name) => roles.includes(roleOf(name)))]
+/** Returns `roles`, followed by the lazy key spaces that a node with these roles hosts. */
+export function withLazyKeySpaces(roles: readonly string[]): string[] {
+  return [...roles, ...LAZY_KEY_SPACE_NAMES.filter((name) => roles.includes(roleOf(name)))]
 }

@@ -100,7 +100,7 @@ export class MqttServer implements MetricSource {
     const holders = () => [...this.#connections].filter((each) => each.session.state !== 'closed' || each.isFinishing)
     this.#memory = new MemoryController({ ...parts, subscriptions: parts.table.memory, holders }, options)
     this.redirector = new Redirector(this.#connections, parts, (tenant) => parts.balancer.places?.(tenant) === true)
-    this.#deps = this.#createServices()
+    this.#deps = this.#createDependencies()
     parts.table.quotas.useClients((tenant, id) => this.#localClients.get(tenant, id)?.session.identity?.user ?? null)
     this.sessions = new OpenSessions(this.#localClients, this.#deps)
     this.#aclRevocation = new AclRevocation(this.#connections, this.#deps)
@@ -353,7 +353,7 @@ export class MqttServer implements MetricSource {
     return Math.min(connectionsMax - open, processConnectionsMax - this.#connections.size - waiting)
   }
 
-  #createServices(): DriverDependencies {
+  #createDependencies(): DriverDependencies {
     const parts = this.#parts
     const options = this.#options
     const counters = new Counters(parts.traffic, parts.clock)

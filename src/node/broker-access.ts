@@ -6,8 +6,8 @@ import type { MqttParts } from '../mqtt/index.ts'
 import type { BrokerAccess } from '../plugin/index.ts'
 
 /** Creates the interface through which plugins publish messages and change routes. */
-export function brokerAccess(services: Pick<MqttParts, 'router' | 'dist' | 'hlc'>, clock: Clock): BrokerAccess {
-  const { router, dist, hlc } = services
+export function brokerAccess(dependencies: Pick<MqttParts, 'router' | 'dist' | 'hlc'>, clock: Clock): BrokerAccess {
+  const { router, dist, hlc } = dependencies
   const timestamp = () => hlc.next(clock.now())
   return {
     publish(tenant, topic, payload) {

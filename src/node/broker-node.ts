@@ -9,7 +9,7 @@ import type { Config } from '../config/index.ts'
 import { type NodeAudit, openAudit } from '../features/audit/wiring.ts'
 import { NodeClient } from '../features/cluster/node-service/client.ts'
 import { legacyNodeAdapter } from '../features/cluster/node-service/legacy.ts'
-import type { Services } from '../features/data-plane.ts'
+import type { DataPlane } from '../features/data-plane.ts'
 import { hasStoredData } from '../features/has-data.ts'
 import { createDeparture, evictWhenSlow } from '../features/maintenance/wiring.ts'
 import {
@@ -41,7 +41,7 @@ import { rateLimitedLogger } from '../telemetry/rate-limited-logger.ts'
 import { brokerAccess } from './broker-access.ts'
 import type { StatusPort } from './contract.ts'
 import type { RangeLayer } from './data-plane.ts'
-import { startServices } from './data-plane.ts'
+import { startDataPlane } from './data-plane.ts'
 import { mqttOptions } from './options.ts'
 import { StoredSettings } from './stored-settings.ts'
 import { assertTimeouts } from './timeouts.ts'
@@ -57,7 +57,7 @@ import type { NodeWorkers } from './wiring/workers.ts'
 
 export interface NodePorts extends MachinePorts {
   resources: MachinePorts['resources'] & {
-    /** Wraps the ranges that the services use, to account for their work. */
+    /** Wraps the ranges that the data plane uses, to account for their work. */
     meter?(ranges: RangeLayer): RangeLayer
   }
   disk: WatchedDisk
@@ -100,7 +100,7 @@ export class BrokerNode implements NodeParts {
   readonly ranges: RangeNode
   readonly storedSettings: StoredSettings
   readonly bans: BanList
-  readonly services: Services
+  readonly dataPlane: DataPlane
   readonly baseline: Baseline
   readonly space: NodeSpace
   readonly departure: NodeParts['departure']
@@ -147,7 +147,7 @@ export class BrokerNode implements NodeParts {
     stops.push(() => cluster.stop(budget.msFor('links')))
 
     this.ranges = this.#openRanges()
-    // The services close the ranges, unless they fail to start.
+    // The data plane closes the ranges, unless it fails to start.
     stops.push(() => this.ranges.abandon())
     followRegistry(this, disk.addressBook)
     this.storedSettings = this.#followSettings()
@@ -155,11 +155,11 @@ export class BrokerNode implements NodeParts {
     this.bans = new BanList(this.ranges.records, civilClock(clock), cluster.overlay.keys)
     if (disk.lossy || disk.isRebuilding) this.bans.assumeBans()
 
-    this.services = this.#startServices()
-    stops.push(() => this.services.stop(budget.msFor('services')))
+    this.dataPlane = this.#startDataPlane()
+    stops.push(() => this.dataPlane.stop(budget.msFor('dataPlane')))
     this.baseline = new Baseline(this, ports.gates)
     cluster.services.fence = this.ranges.fences
-    cluster.rpc.useTenants(this.services.parts.states)
+    cluster.rpc.useTenants(this.dataPlane.parts.states)
     if (plugins.splitPoints !== null && context.worker === undefined)
       stops.push(followSplitPoints(plugins.splitPoints, this.ranges, clock))
     this.ranges.start()
@@ -177,7 +177,7 @@ export class BrokerNode implements NodeParts {
     this.departure = createDeparture(this)
   }
 
-  /** Applies the configuration, opens the listeners, the admin services and the endpoints, and announces the node. */
+  /** Applies the configuration, opens the listeners, the administration and the endpoints, and announces the node. */
   async start<Opened>(endpoints: EndpointsPort<Opened>): Promise<Opened> {
     const { mqtt, workers, stops } = this
     // A worker leaves the definitions, and the decision to turn clients away, to its main process.
@@ -195,9 +195,9 @@ export class BrokerNode implements NodeParts {
       const msMax = this.budget.msFor('clients')
       this.departure?.stop()
       await Promise.all([mqtt?.stop(msMax), workers?.stop(msMax)])
-      await within(this.clock, this.budget.msFor('clients'), this.services.parts.router.finished())
+      await within(this.clock, this.budget.msFor('clients'), this.dataPlane.parts.router.finished())
     })
-    this.plugins.serve(brokerAccess(this.services.parts, this.clock))
+    this.plugins.serve(brokerAccess(this.dataPlane.parts, this.clock))
     const admin = startAdmin(this, this.ports.disk, endpoints)
     const opened = await endpoints.open(admin)
     this.#announce(admin)
@@ -257,10 +257,10 @@ export class BrokerNode implements NodeParts {
     })
   }
 
-  #startServices(): Services {
+  #startDataPlane(): DataPlane {
     const { config, context, plugins, cluster, ranges, bans, clientsLog } = this
     const { clock, random, defer, disk, resources } = this.ports
-    return startServices({
+    return startDataPlane({
       memory: resources.memory,
       broadcastSizes: resources.broadcastSizes,
       clock,
@@ -295,12 +295,12 @@ export class BrokerNode implements NodeParts {
 
   /** Returns null if this node has no mqtt role. */
   #createMqttServer(handoff: NodeWorkers['handoff']): MqttServer | null {
-    const { config, context, services, plugins, bans } = this
+    const { config, context, dataPlane, plugins, bans } = this
     const { clock, defer, network, disk, resources } = this.ports
-    const { clients } = services.parts
+    const { clients } = dataPlane.parts
     if (clients === null) return null
     const storeFiles = () => disk.engine.stats().pressure?.files ?? 0
-    const shared = { ...services.parts, ...plugins, ...network.mqtt, clients, bans, handoff, clock, defer }
+    const shared = { ...dataPlane.parts, ...plugins, ...network.mqtt, clients, bans, handoff, clock, defer }
     const parts: MqttParts = {
       ...shared,
       node: context.hostId,

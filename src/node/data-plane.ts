@@ -14,9 +14,9 @@ import { DEFAULT_TENANT, type TenantId } from '../domain/ids.ts'
 import { SpaceCeilings } from '../domain/space-ceiling.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
 import { followRestores } from '../features/backup/restore/state.ts'
-import type { Services } from '../features/data-plane.ts'
+import type { DataPlane } from '../features/data-plane.ts'
 import type { FeatureContext, FeatureRanges, RunningFeature } from '../features/descriptor.ts'
-import { SERVICES, type ServiceParts } from '../features/index.ts'
+import { FEATURES, type FeatureParts } from '../features/index.ts'
 import { joinQuotas, type UsageMeter } from '../features/tenant/quota-sync.ts'
 import { followStates } from '../features/tenant/state-records.ts'
 import { createInbox, type InboxUsageByTenant, type Incarnations, type LeasePorts } from '../inbox/index.ts'
@@ -24,7 +24,7 @@ import type { Readiness } from '../kv/controller/readiness.ts'
 import { ReadBudget } from '../kv/flow/read-budget.ts'
 import { ReadScheduler } from '../kv/flow/read-scheduler.ts'
 import type { MatchLeases } from '../kv/lease-driver/match-leases.ts'
-import type { ServiceName } from '../kv/range/coprocessor.ts'
+import type { KeySpaceName } from '../kv/range/coprocessor.ts'
 import type { TenantFences } from '../kv/remote/tenant-fence.ts'
 import {
   Barriers,
@@ -51,7 +51,7 @@ import { Wills } from './wills.ts'
 const DEFAULT_USAGE = { flushSeconds: USAGE_OPTIONS.flushSeconds.default }
 const LOADING_ROUTES = { part: 'dist', message: 'The node is still loading subscriptions into its routing table' }
 
-export interface ServiceOptions {
+export interface DataPlaneOptions {
   clock: Clock
   /** The hybrid logical clock that timestamps messages. It follows the time that the cluster's nodes share. */
   hlc: HybridClock
@@ -101,7 +101,7 @@ export interface ServiceOptions {
   labelsMax?: number
 }
 
-type ScheduledOptions = ServiceOptions & { defer: (callback: () => void) => void; scheduler: Scheduler }
+type ScheduledOptions = DataPlaneOptions & { defer: (callback: () => void) => void; scheduler: Scheduler }
 
 /** Access to the MQTT servers of the other nodes. */
 export interface RemoteMqttServers {
@@ -139,8 +139,8 @@ export interface RangeLayer extends MetricSource, FeatureRanges {
   readiness: Pick<Readiness, 'require' | 'health'> & Partial<Pick<Readiness, 'isUnreachable' | 'linksDown'>>
   /** Whether a member has no clients because it is slow. By default, none is. */
   isWithdrawn?(member: string): boolean
-  /** For how many disjoint sets of a service's voters the cluster has nodes, rounded up. By default, one. */
-  copysets?(service: 'inbox'): number
+  /** For how many disjoint sets of a key space's voters the cluster has nodes, rounded up. By default, one. */
+  copysets?(keySpace: 'inbox'): number
   rules?(): { spreadLoad: number }
   /** Whether this node refuses clients because it is slow. Default false. */
   isEvicted?(): boolean
@@ -155,7 +155,7 @@ export interface RangeLayer extends MetricSource, FeatureRanges {
   abandon(): void
 }
 
-export function startServices(options: ServiceOptions): Services {
+export function startDataPlane(options: DataPlaneOptions): DataPlane {
   const defer = options.defer ?? ((callback) => void setImmediate(callback))
   const scheduler = new Scheduler({ clock: options.clock, defer, budgetMs: options.turnMsMax })
   try {
@@ -176,7 +176,7 @@ function awaitedNodes({ peers, watchAlive }: Omit<OtherNodes, 'isSkipped'>, rang
   return { peers, watchAlive, isSkipped }
 }
 
-/** Opens the MQTT core on this node's ranges, and then the registered services. */
+/** Opens the MQTT core on this node's ranges, and then the registered features. */
 function openStores(ranges: RangeLayer, options: ScheduledOptions) {
   const { clock, random, log, node, plugins, defer, scheduler, others } = options
   const { peers } = others
@@ -259,15 +259,15 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
     peers,
     ledIds: (keySpace) => idsOf(ranges, keySpace),
   }
-  const running = SERVICES.map((service) => service.open(context))
+  const running = FEATURES.map((feature) => feature.open(context))
   return { dist, inbox, retain, running, meter: context.meter, table, delay, barriers, ceilings }
 }
 
-function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
+function serveOn(ranges: RangeLayer, options: ScheduledOptions): DataPlane {
   const { clock, random, log, node, plugins, hlc, scheduler, labelsMax = METRICS_OPTIONS.tenantsMax.default } = options
   const { dist, inbox, retain, running, meter, table, delay, barriers, ceilings } = openStores(ranges, options)
   const { settings } = plugins
-  const offered: ServiceParts = Object.assign({}, ...running.map(({ parts }) => parts))
+  const offered: FeatureParts = Object.assign({}, ...running.map(({ parts }) => parts))
   const traffic = new TenantTraffic(labelsMax, meter)
   plugins.events.drops.expected = () => tenantsInUse(inbox.stored, traffic, labelsMax)
   const routes = new SessionRoutes({ dist, groupQueues: dist.groupQueues, inbox, settings, clock, log })
@@ -304,13 +304,13 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
   if (options.matches ?? true) ranges.readiness.require(() => (dist.ready() ? [] : [LOADING_ROUTES]))
   const nodes = new NodeRouteGc({ dist, table, scheduler, clock, log })
   const wills = new Wills({ router, routes, hlc, nodes }, plugins, clock)
-  for (const service of running) service.start?.(router)
+  for (const feature of running) feature.start?.(router)
   inbox.start(wills)
   nodes.sweep(node)
   const stored = () => ({ inbox: inbox.stats(idsOf(ranges, 'inbox')), retain: retain.stats(idsOf(ranges, 'retain')) })
   const own = {
     collect: (sink: MetricSink) => {
-      for (const service of running) service.collect(sink)
+      for (const feature of running) feature.collect(sink)
       router.collect(sink)
       ranges.collect(sink)
       joined.collect(sink)
@@ -352,9 +352,9 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
     },
     stop: async (msMax) => {
       nodes.stop()
-      const drained = running.map((service) => service.drain?.(msMax))
+      const drained = running.map((feature) => feature.drain?.(msMax))
       await within(clock, msMax, Promise.all([inbox.leave(msMax), wills.settled(msMax), ...drained]))
-      for (const service of running) service.stop?.()
+      for (const feature of running) feature.stop?.()
       router.clientIdHolds.stop()
       joined.stop()
       await inbox.close()
@@ -363,7 +363,7 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): Services {
   }
 }
 
-/** Collects the rows that the services add to the publish stage. */
+/** Collects the rows that the features add to the publish stage. */
 function rowsOf(
   running: readonly RunningFeature[],
   connectors: ConnectorReceiver,
@@ -422,7 +422,7 @@ function connectMqttServers(
     node,
     ranges,
     redeliver,
-  }: Pick<ServiceOptions, 'clock' | 'random' | 'plugins' | 'node' | 'ranges'> & {
+  }: Pick<DataPlaneOptions, 'clock' | 'random' | 'plugins' | 'node' | 'ranges'> & {
     dist: DistService
     inbox: ReturnType<typeof createInbox>
     meters: readonly UsageMeter[]
@@ -503,7 +503,7 @@ function connectMqttServers(
 }
 
 function storedByTenant(ranges: RangeLayer, stored: InboxUsageByTenant, retain: Retain, scope = 'led') {
-  const only = (service: ServiceName) => (scope === 'led' ? idsOf(ranges, service) : undefined)
+  const only = (keySpace: KeySpaceName) => (scope === 'led' ? idsOf(ranges, keySpace) : undefined)
   return { sessions: stored.view(only('inbox')), retained: retain.view(only('retain')) }
 }
 
@@ -511,6 +511,6 @@ function tenantsInUse(stored: InboxUsageByTenant, traffic: TenantTraffic, labels
   return new Set([DEFAULT_TENANT, ...stored.named(labelsMax).keys(), ...new Map(traffic.tenants()).keys()])
 }
 
-function idsOf(ranges: RangeLayer, service: ServiceName): ReadonlySet<string> {
-  return new Set(ranges.led(service).map(({ id }) => id))
+function idsOf(ranges: RangeLayer, keySpace: KeySpaceName): ReadonlySet<string> {
+  return new Set(ranges.led(keySpace).map(({ id }) => id))
 }

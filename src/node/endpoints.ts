@@ -46,7 +46,7 @@ export class Endpoints implements EndpointsPort<ServedNode> {
 
   async open(admin: NodeAdmin): Promise<ServedNode> {
     const node = this.#node
-    const { cluster, services, plugins, connectors, listening, clock } = node
+    const { cluster, dataPlane, plugins, connectors, listening, clock } = node
     const isWorker = node.context.worker !== undefined
     const certificates = await startCertificates(node, connectors)
     this.#certificates = certificates
@@ -68,7 +68,7 @@ export class Endpoints implements EndpointsPort<ServedNode> {
       listeners: this.#listeners(),
       health: admin.health,
       metrics,
-      messagePath: { ...services.parts, settings: plugins.settings, clock },
+      messagePath: { ...dataPlane.parts, settings: plugins.settings, clock },
       users: openUsers(node).users,
       admitted: () => this.#admitted(),
       left: cluster.left,
@@ -107,12 +107,12 @@ export class Endpoints implements EndpointsPort<ServedNode> {
   }
 
   #metricSources(): MetricSource[] {
-    const { context, cluster, services, plugins, connectors, mqtt, workers } = this.#node
-    const traffic = [...(mqtt === null ? [] : [mqtt]), services, plugins, cluster.callerMemory]
+    const { context, cluster, dataPlane, plugins, connectors, mqtt, workers } = this.#node
+    const traffic = [...(mqtt === null ? [] : [mqtt]), dataPlane, plugins, cluster.callerMemory]
     return [
       ...(workers === null ? traffic : [new NodeMetrics(traffic, workers)]),
       ...cluster.sources,
-      ...(context.worker === undefined ? [this.#repair, services.parts.barriers, this.#backups] : []),
+      ...(context.worker === undefined ? [this.#repair, dataPlane.parts.barriers, this.#backups] : []),
       connectors.metrics,
       this.#node.space.monitor,
       { collect: (sink) => this.#api?.metrics?.collect(sink) },
@@ -121,7 +121,7 @@ export class Endpoints implements EndpointsPort<ServedNode> {
 
   /** Starts collecting node-level metrics, adds their source to `metrics`, and then starts the HTTP server. */
   #startHttp({ health }: NodeAdmin, routes: ApiRoute[], metrics: MetricSource[], oidc?: OidcLogins): Promise<Api> {
-    const { config, context, cluster, ranges, services, audit, ports, clock, log, clientsLog } = this.#node
+    const { config, context, cluster, ranges, dataPlane, audit, ports, clock, log, clientsLog } = this.#node
     metrics.push(startMetrics({ ...this.#node, health, sources: [...metrics] }))
     const checked = withGateChecks(routes, ranges.metaSettings)
     return startApi({
@@ -136,9 +136,9 @@ export class Endpoints implements EndpointsPort<ServedNode> {
       memory: cluster.callerMemory,
       storedTokens: new Tokens(ranges.records, civilClock(clock)),
       oidc,
-      tenants: services.parts.states,
+      tenants: dataPlane.parts.states,
       clock: clock.system,
-      scheduler: services.parts.scheduler,
+      scheduler: dataPlane.parts.scheduler,
       log,
       health,
       routes: withNodeNamesInErrors(checked, cluster.names),

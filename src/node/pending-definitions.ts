@@ -1,6 +1,6 @@
 import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import { type Clock, within } from '../base/time/clock.ts'
-import type { PendingDefinition, ServiceConfiguration } from '../features/descriptor.ts'
+import type { FeatureConfiguration, PendingDefinition } from '../features/descriptor.ts'
 import type { MetaAccess } from '../kv/controller/meta-settings.ts'
 import { isKeptClosed } from '../kv/meta/index.ts'
 import type { Barrier, Barriers } from '../mqtt/index.ts'
@@ -14,7 +14,7 @@ const RECHECK_MS = 500
 const SOURCE = 'configuration'
 
 interface Parts {
-  configurations: readonly Pick<ServiceConfiguration, 'pending'>[]
+  configurations: readonly Pick<FeatureConfiguration, 'pending'>[]
   local: MetaAccess['local']
   barriers: Barriers
   /** Passes each change on to the workers. */

@@ -1,7 +1,7 @@
 import { STATEFUL_ROLES } from '../cluster/roles.ts'
 import type { Config } from '../config/index.ts'
 import { DEFAULT_TENANT } from '../domain/ids.ts'
-import { SERVICE_RULES } from '../kv/balance/rules.ts'
+import { KEY_SPACE_RULES } from '../kv/balance/rules.ts'
 import type { Field, Fields, FileRecord } from '../kv/files/decide.ts'
 import { FileFollower, type FollowerParts } from '../kv/files/follower.ts'
 import { fileRecord, sectionOf } from '../kv/files/records.ts'
@@ -43,7 +43,7 @@ export class StoredSettings {
     this.#replicas = new FileFollower(parts, {
       name: REPLICAS_KIND,
       nodes: (service) => this.#nodes[service] ?? [],
-      deletes: (_service, _field, from = SERVICE_RULES.voters, to = SERVICE_RULES.voters) => to < from,
+      deletes: (_service, _field, from = KEY_SPACE_RULES.voters, to = KEY_SPACE_RULES.voters) => to < from,
     })
     this.#usage = new FileFollower(parts, {
       name: USAGE_KIND,
@@ -73,7 +73,7 @@ export class StoredSettings {
     const { roles } = config.node
     const counts = STATEFUL_ROLES.filter((service) => roles.includes(service)).map((service): [string, Fields] => {
       const { replicas } = config[service]
-      return [service, replicas === SERVICE_RULES.voters ? {} : { replicas }]
+      return [service, replicas === KEY_SPACE_RULES.voters ? {} : { replicas }]
     })
     if (counts.length > 0) {
       this.#replicas.replace(new Map(counts))

@@ -1,14 +1,14 @@
-import { SERVICES } from '../features/index.ts'
+import { FEATURES } from '../features/index.ts'
 import { nameDamage, RECONCILERS } from '../features/mend.ts'
 import type { Damage } from '../kv/engine/damage.ts'
 import type { Engine } from '../kv/engine/engine.ts'
 import type { VerifiedRange } from '../kv/store/offline/replay.ts'
 import { type StoreReport, verifyStore } from '../kv/store/offline/verify.ts'
 
-const DEFERRING = SERVICES.flatMap(({ keySpace }) => keySpace?.deferring ?? [])
+const DEFERRING = FEATURES.flatMap(({ keySpace }) => keySpace?.deferring ?? [])
 
 /**
- * Verifies all stored records, by a dry run of each service's reconciler. It names the records that the engine
+ * Verifies all stored records, by a dry run of each key space's reconciler. It names the records that the engine
  * cannot read, and makes the engine continue after them.
  */
 export function verifyNode(engine: Engine, report: StoreReport): VerifiedRange[] {

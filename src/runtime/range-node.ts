@@ -10,7 +10,7 @@ import { damageReportOf } from '../data-dir/repair-plan.ts'
 import type { NodeId } from '../domain/ids.ts'
 import type { LeasePorts } from '../inbox/index.ts'
 import { isEnabled, type Rules } from '../kv/balance/index.ts'
-import { serviceRules } from '../kv/balance/rules.ts'
+import { keySpaceRules } from '../kv/balance/rules.ts'
 import type { KeySpace, RangeClient } from '../kv/client/client.ts'
 import type { RecordStore } from '../kv/client/record-store.ts'
 import { hasMajority } from '../kv/controller/availability.ts'
@@ -28,12 +28,12 @@ import { SizeEstimator } from '../kv/controller/size-estimator.ts'
 import { SlowNodes } from '../kv/controller/slow-nodes.ts'
 import { SplitPoints } from '../kv/controller/split-points.ts'
 import { StoreReports } from '../kv/controller/store-reports.ts'
-import { isKeySpace, KEY_SPACE_NAMES, type KeySpaceName } from '../kv/key-spaces.ts'
+import { isLazyKeySpace, LAZY_KEY_SPACE_NAMES, type LazyKeySpaceName } from '../kv/key-spaces.ts'
 import { MatchLeases } from '../kv/lease-driver/match-leases.ts'
 import { checkCommand, type MetaChange, MetaObserver, metaCommandBytes, metaCoprocessor } from '../kv/meta/index.ts'
 import { isErasureRequired } from '../kv/meta/tenant-deletions.ts'
 import { cutFor } from '../kv/range/boundary.ts'
-import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../kv/range/coprocessor.ts'
+import type { Coprocessor, KeySpaceName, RangeDescriptor, RangeObserver } from '../kv/range/coprocessor.ts'
 import { LeaseLinks } from '../kv/remote/lease-links.ts'
 import { RangeCalls } from '../kv/remote/range-calls.ts'
 import { StoreLinks } from '../kv/remote/store-links.ts'
@@ -59,8 +59,8 @@ export interface RangeNodeOptions extends MachinePorts {
   clients(): Pick<NodeUsage, 'connections' | 'isOverloaded'> & { ownConnections: number }
 }
 
-/** The services with user data that every cluster has. The bootstrapping node creates their first ranges. */
-const CORE_SERVICES = STATEFUL_ROLES
+/** The key spaces with user data that every cluster has. The bootstrapping node creates their first ranges. */
+const CORE_KEY_SPACES = STATEFUL_ROLES
 /** Deadline of calls to the metadata range. It is shorter than an API call's, so that the operator sees the cause. */
 const META_DEADLINE_MS = 10_000
 
@@ -96,8 +96,8 @@ export class RangeNode implements MetricSource {
   readonly #calls: RangeCalls
   readonly #sizes: SizeEstimator
   readonly #metaBootstrap: MetaBootstrap
-  readonly #splitKeyFinders = new Map<ServiceName, (key: Uint8Array) => Uint8Array | null>()
-  readonly #keySpaces = new Map<ServiceName, MetaKeySpace>()
+  readonly #splitKeyFinders = new Map<KeySpaceName, (key: Uint8Array) => Uint8Array | null>()
+  readonly #keySpaces = new Map<KeySpaceName, MetaKeySpace>()
   readonly #unwatch: () => void
   #mayBootstrap: boolean
   #abandonedMetadata: MetaObserver['state'] | null = null
@@ -111,7 +111,9 @@ export class RangeNode implements MetricSource {
     const { id } = underlay.self
     this.#options = options
     this.#links = new StoreLinks(peers, { clock, log, fences: this.fences })
-    this.#calls = new RangeCalls(peers, defer, (from, service, request) => this.fences.refusal(from, service, request))
+    this.#calls = new RangeCalls(peers, defer, (from, keySpace, request) =>
+      this.fences.refusal(from, keySpace, request),
+    )
     this.leaseLinks = new LeaseLinks(peers)
     this.matchLeases = new MatchLeases({
       name: id,
@@ -126,7 +128,7 @@ export class RangeNode implements MetricSource {
     this.storeReports = new StoreReports(cluster.overlay.keys, clock)
     this.clusterSettings = this.#createClusterSettings()
     this.splitPoints = new SplitPoints(cluster.overlay.keys)
-    this.#sizes = new SizeEstimator(disk.engine, clock, (service, key) => this.splitKeyNear(service, key))
+    this.#sizes = new SizeEstimator(disk.engine, clock, (keySpace, key) => this.splitKeyNear(keySpace, key))
     this.#mayBootstrap = mayBootstrap(cluster)
     this.metadata = new MetadataCopy(this.meta, id, clock)
     this.currentMetadata = new MetadataCopy(this.meta, id, clock, cluster.incarnation, () => this.#hasPeerSettings())
@@ -139,7 +141,7 @@ export class RangeNode implements MetricSource {
       isRegistered: () => this.meta.state.members.get(id)?.incarnation === cluster.incarnation,
       clock,
     })
-    for (const name of KEY_SPACE_NAMES) this.#keySpaces.set(name, this.#createKeySpace(name, defer))
+    for (const name of LAZY_KEY_SPACE_NAMES) this.#keySpaces.set(name, this.#createKeySpace(name, defer))
     this.catalog = this.#createCatalog()
     this.slowNodes = this.#createSlowNodes()
     peers.clocks.skipWhile((member) => this.slowNodes.isWithdrawn(member))
@@ -158,11 +160,11 @@ export class RangeNode implements MetricSource {
     return this.slowNodes.isWithdrawn(member)
   }
 
-  copysets(service: 'inbox'): number {
+  copysets(keySpace: 'inbox'): number {
     const { underlay } = this.#options.cluster
     const alive = [underlay.self, ...underlay.members().filter(({ state }) => state === 'alive')]
-    const stores = alive.filter((member) => rolesOf(member).includes(service))
-    return Math.ceil(stores.length / serviceRules(this.rules(), service).voters)
+    const stores = alive.filter((member) => rolesOf(member).includes(keySpace))
+    return Math.ceil(stores.length / keySpaceRules(this.rules(), keySpace).voters)
   }
 
   /** Whether this node refuses clients and publishes because it is slow. */
@@ -170,7 +172,7 @@ export class RangeNode implements MetricSource {
     return this.slowNodes.isEvicted
   }
 
-  keySpace(name: KeySpaceName): KeySpace {
+  keySpace(name: LazyKeySpaceName): KeySpace {
     return this.#keySpaces.get(name)!
   }
 
@@ -195,7 +197,7 @@ export class RangeNode implements MetricSource {
   }
 
   /**
-   * Starts the balancers, readiness checks and cluster registration. Call this after all services have been opened with
+   * Starts the balancers, readiness checks and cluster registration. Call this after all key spaces have been opened with
    * {@link serve}.
    */
   start(): void {
@@ -207,7 +209,7 @@ export class RangeNode implements MetricSource {
     this.#metaBootstrap.start()
   }
 
-  /** Opens the local replicas of a service, and returns a client for all its ranges in the cluster. */
+  /** Opens the local replicas of a key space, and returns a client for all its ranges in the cluster. */
   serve<Command, Response, Query, QueryResult, Effect>(
     coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>,
     observer: RangeObserver<Effect>,
@@ -215,7 +217,7 @@ export class RangeNode implements MetricSource {
   ): RangeClient<Command, Response, Query, QueryResult> {
     const { service } = coprocessor
     this.#splitKeyFinders.set(service, (key) => cutFor(coprocessor, key))
-    const stores = this.#mayBootstrap && !isKeySpace(service) ? [this.#options.cluster.underlay.self.id] : []
+    const stores = this.#mayBootstrap && !isLazyKeySpace(service) ? [this.#options.cluster.underlay.self.id] : []
     const { initialSplits: splits = [], watch } = options
     const local = this.store.open(coprocessor, observer, { splits, stores, watch })
     const keySpace = this.#keySpaces.get(service)
@@ -267,27 +269,27 @@ export class RangeNode implements MetricSource {
     return new Set([underlay.self.id, ...near.map(({ id }) => id)])
   }
 
-  led(service: ServiceName): RangeDescriptor[] {
-    return this.store.led(service)
+  led(keySpace: KeySpaceName): RangeDescriptor[] {
+    return this.store.led(keySpace)
   }
 
   /** Returns the tenants for which this process has writes in flight. */
   writingTenants(): Set<string> {
     const tenants = new Set<string>()
-    this.store.forEachPending((service, key, command) => {
-      for (const tenant of tenantsOfRequest(service, key, command)) tenants.add(tenant)
+    this.store.forEachPending((keySpace, key, command) => {
+      for (const tenant of tenantsOfRequest(keySpace, key, command)) tenants.add(tenant)
     })
     return tenants
   }
 
   /**
-   * Returns the network and membership functions that a service needs to request and grant session leases. Such a lease
+   * Returns the network and membership functions that a key space needs to request and grant session leases. Such a lease
    * is a node's time-limited right to serve the sessions stored in a range.
    */
-  leasePorts(service: ServiceName): LeasePorts {
+  leasePorts(keySpace: KeySpaceName): LeasePorts {
     const { underlay, peers } = this.#options.cluster
     return {
-      gossipedRanges: () => this.storeReports.rangesOf(service),
+      gossipedRanges: () => this.storeReports.rangesOf(keySpace),
       send: (store, range, message) => this.leaseLinks.send(store as NodeId, 'node', range, message),
       attach: (receiver) => this.leaseLinks.attach('node', receiver),
       fastTakeover: () => this.meta.state.isOpen('fast-takeover'),
@@ -300,9 +302,9 @@ export class RangeNode implements MetricSource {
     return this.clusterSettings.replication()
   }
 
-  /** Returns a key near `key` at which the service's data can be split into two ranges, or null if there is none. */
-  splitKeyNear(service: ServiceName, key: Uint8Array): Uint8Array | null {
-    return this.#splitKeyFinders.get(service)?.(key) ?? null
+  /** Returns a key near `key` at which the key space's data can be split into two ranges, or null if there is none. */
+  splitKeyNear(keySpace: KeySpaceName, key: Uint8Array): Uint8Array | null {
+    return this.#splitKeyFinders.get(keySpace)?.(key) ?? null
   }
 
   /** Returns the key that splits a range in half by size. Scans the whole range. */
@@ -480,7 +482,7 @@ export class RangeNode implements MetricSource {
     })
   }
 
-  #createKeySpace(name: KeySpaceName, defer: (callback: () => void) => void): MetaKeySpace {
+  #createKeySpace(name: LazyKeySpaceName, defer: (callback: () => void) => void): MetaKeySpace {
     const { cluster, clock, log } = this.#options
     return new MetaKeySpace(name, {
       self: cluster.underlay.self.id,
@@ -520,9 +522,13 @@ export class RangeNode implements MetricSource {
     const { keys } = cluster.overlay
     return new RangeCatalog({
       keys,
-      services: () => ['cluster', ...CORE_SERVICES, ...KEY_SPACE_NAMES.filter((name) => this.keySpace(name).exists)],
+      keySpaces: () => [
+        'cluster',
+        ...CORE_KEY_SPACES,
+        ...LAZY_KEY_SPACE_NAMES.filter((name) => this.keySpace(name).exists),
+      ],
       starting: () => [...this.#keySpaces.values()].flatMap((keySpace) => keySpace.starting()),
-      advertised: (service) => this.storeReports.rangesOf(service),
+      advertised: (keySpace) => this.storeReports.rangesOf(keySpace),
       local: () => this.store.ranges().map(({ descriptor }) => descriptor),
       clock,
     })
@@ -620,7 +626,7 @@ export class RangeNode implements MetricSource {
         incarnation,
         clock,
         log,
-        services: CORE_SERVICES,
+        services: CORE_KEY_SPACES,
         features: gates,
         state: () => this.meta.state,
         banned,
@@ -644,29 +650,29 @@ export class RangeNode implements MetricSource {
 
   /**
    * Returns the balancer rules with each operator-configured range boundary (`preSplit`) moved to a nearby key at which
-   * the service's data can be split.
+   * the key space's data can be split.
    */
   #withValidSplitKeys(rules: Rules): Rules {
-    const services = Object.entries(rules.services).map(([service, own]) => {
-      const preSplit = own.preSplit?.flatMap((key) => this.splitKeyNear(service as ServiceName, key) ?? [])
-      return [service, preSplit === undefined ? own : { ...own, preSplit }]
+    const keySpaces = Object.entries(rules.services).map(([keySpace, own]) => {
+      const preSplit = own.preSplit?.flatMap((key) => this.splitKeyNear(keySpace as KeySpaceName, key) ?? [])
+      return [keySpace, preSplit === undefined ? own : { ...own, preSplit }]
     })
-    return { ...rules, services: Object.fromEntries(services) }
+    return { ...rules, services: Object.fromEntries(keySpaces) }
   }
 
   #bootstrap(): void {
     const known = this.store.ranges()
     this.#mayBootstrap = true
-    for (const service of this.#splitKeyFinders.keys()) {
-      if (isKeySpace(service)) continue
-      if (!known.some(({ descriptor }) => descriptor.service === service)) this.store.begin(service)
+    for (const keySpace of this.#splitKeyFinders.keys()) {
+      if (isLazyKeySpace(keySpace)) continue
+      if (!known.some(({ descriptor }) => descriptor.service === keySpace)) this.store.begin(keySpace)
     }
     this.#metaBootstrap.start()
   }
 }
 
 /**
- * Returns the roles that decide which services' ranges a node may host. A node with any role that stores data also gets
+ * Returns the roles that decide which key spaces' ranges a node may host. A node with any role that stores data also gets
  * the role `cluster`, so that it can host the cluster metadata.
  */
 function rolesOf(host: MemberRecord): readonly string[] {

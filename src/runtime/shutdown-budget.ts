@@ -12,7 +12,7 @@ const WAITS = {
   /** The last connector events and audit entries are stored. */
   records: { msMax: 2_000, restMs: 3_500 },
   /** Wills in flight are published, routes of ended sessions are removed, and the node's leases are released. */
-  services: { msMax: 3_000, restMs: 2_500 },
+  dataPlane: { msMax: 3_000, restMs: 2_500 },
   /** The RPC links are drained. The rest is for the last syncs, and for the second in which gossip announces the stop. */
   links: { msMax: 1_000, restMs: 2_250 },
   plugins: { msMax: 5_000, restMs: 500 },

@@ -7,7 +7,7 @@ import { DEFAULT_TENANT, type InboxId, isTenantName, type TenantId } from '../do
 import { isShared, isValidTopicFilter, isValidTopicName } from '../domain/topic.ts'
 import { inboxStart } from '../inbox/index.ts'
 import { SPLIT_KEYS_BYTES_MAX, SPLIT_KEYS_MAX } from '../kv/controller/split-points.ts'
-import { KEY_SPACE_NAMES } from '../kv/key-spaces.ts'
+import { LAZY_KEY_SPACE_NAMES } from '../kv/key-spaces.ts'
 import { CUT_BYTES_MAX } from '../kv/range/boundary.ts'
 import type { SplitPointsPlugin, SplitService } from '../plugin/contract.ts'
 import type { PluginGuard } from '../plugin/guard.ts'
@@ -26,7 +26,7 @@ interface Layout {
   keyOf(tenant: TenantId, value: string): Uint8Array
 }
 
-/** A service that is not listed here can be split only between tenants. */
+/** A key space that is not listed here can be split only between tenants. */
 const LAYOUTS: Partial<Record<SplitService, Layout>> = {
   dist: { field: 'filter', accepts: (filter) => isValidTopicFilter(filter) && !isShared(filter), keyOf: filterStart },
   inbox: {
@@ -37,12 +37,12 @@ const LAYOUTS: Partial<Record<SplitService, Layout>> = {
   retain: { field: 'topic', accepts: isValidTopicName, keyOf: topicKey },
 }
 
-const SERVICES: readonly SplitService[] = [...STATEFUL_ROLES, ...KEY_SPACE_NAMES]
+const KEY_SPACES: readonly SplitService[] = [...STATEFUL_ROLES, ...LAZY_KEY_SPACE_NAMES]
 const REFRESH_MS = 60_000
 const CALLER = { tenant: DEFAULT_TENANT, clientId: '' }
 
 /**
- * Polls the plugin for each service's split points, and passes them to the balancers. After a failure, the previous
+ * Polls the plugin for each key space's split points, and passes them to the balancers. After a failure, the previous
  * points stay. Returns a function that stops polling.
  */
 export function followSplitPoints(
@@ -50,10 +50,10 @@ export function followSplitPoints(
   ranges: Pick<RangeNode, 'splitPoints' | 'splitKeyNear'>,
   clock: Clock,
 ): () => void {
-  const refresh = async (service: SplitService): Promise<void> => {
+  const refresh = async (keySpace: SplitService): Promise<void> => {
     const invoke = () => {
-      const points = plugin.splitPoints(service)
-      const convert = (result: unknown) => splitKeysOf(service, result)
+      const points = plugin.splitPoints(keySpace)
+      const convert = (result: unknown) => splitKeysOf(keySpace, result)
       return isPromise(points) ? Promise.resolve(points).then(convert) : convert(points)
     }
     const keys = await guard.call<Uint8Array[] | null>(
@@ -64,26 +64,26 @@ export function followSplitPoints(
       () => null,
     )
     if (keys === null || polls.isStopped) return
-    const aligned = keys.flatMap((key) => ranges.splitKeyNear(service, key) ?? [])
-    ranges.splitPoints.publish(service, { keys: aligned, pending: false })
+    const aligned = keys.flatMap((key) => ranges.splitKeyNear(keySpace, key) ?? [])
+    ranges.splitPoints.publish(keySpace, { keys: aligned, pending: false })
   }
   const polls = new BackgroundTask(clock, async () => {
-    await Promise.all(SERVICES.map(refresh))
+    await Promise.all(KEY_SPACES.map(refresh))
     return REFRESH_MS
   })
-  for (const service of SERVICES) ranges.splitPoints.publish(service, { keys: [], pending: true })
+  for (const keySpace of KEY_SPACES) ranges.splitPoints.publish(keySpace, { keys: [], pending: true })
   polls.run()
   return () => polls.stop()
 }
 
 /** Converts a plugin's result to storage keys. Throws a TypeError that names the first invalid point. */
-export function splitKeysOf(service: SplitService, points: unknown): Uint8Array[] {
-  const invalid = (problem: string) => new TypeError(`Invalid split points for "${service}": ${problem}`)
+export function splitKeysOf(keySpace: SplitService, points: unknown): Uint8Array[] {
+  const invalid = (problem: string) => new TypeError(`Invalid split points for "${keySpace}": ${problem}`)
   if (points === null || points === undefined) return []
   if (!Array.isArray(points)) throw invalid('expected an array or null')
   if (points.length > SPLIT_KEYS_MAX) throw invalid(`${points.length} points exceed the limit of ${SPLIT_KEYS_MAX}`)
   const keys = Array.from(points, (point, at) => {
-    const key = keyOf(LAYOUTS[service], point)
+    const key = keyOf(LAYOUTS[keySpace], point)
     if (typeof key === 'string') throw invalid(`the point at index ${at} ${key}`)
     return key
   })
@@ -100,7 +100,7 @@ function keyOf(layout: Layout | undefined, point: unknown): Uint8Array | string 
   const other = Object.keys(rest).find((name) => name !== layout?.field && rest[name] !== undefined)
   if (other !== undefined) return `has "${other}", but may have only "tenant"${layout ? ` and "${layout.field}"` : ''}`
   const value = layout && rest[layout.field]
-  // The keys of every service start with the tenant's name.
+  // The keys of every key space start with the tenant's name.
   if (layout === undefined || value === undefined) return Buffer.from(tenant)
   if (typeof value !== 'string' || !layout.accepts(value)) return `has an invalid "${layout.field}"`
   const key = layout.keyOf(tenant as TenantId, value)

@@ -7,16 +7,16 @@ import { type CatalogOptions, StreamCatalog } from './catalog/index.ts'
 import type { StoredBytes, StreamStore } from './contract.ts'
 import { StreamObserver } from './observer.ts'
 import type { StreamRanges } from './ranges.ts'
-import { type ReaderServiceOptions, StreamReaders } from './read/readers.ts'
+import { StreamReaders, type StreamReadersOptions } from './read/readers.ts'
 import { RetentionDriver, type RetentionParts } from './retention-driver.ts'
 import { commandBytes } from './store/codec.ts'
 import { type StreamCoprocessor, streamCoprocessor } from './store/coprocessor.ts'
 import { tenantSpan } from './store/schema.ts'
 import { StreamStoreClient } from './store-client.ts'
 
-export interface StreamServiceOptions
+export interface StreamNodeOptions
   extends Omit<CatalogOptions, 'store'>,
-    Omit<ReaderServiceOptions, 'store' | 'catalog'>,
+    Omit<StreamReadersOptions, 'store' | 'catalog'>,
     Pick<RetentionParts, 'led'> {
   serve(
     coprocessor: StreamCoprocessor,
@@ -26,8 +26,8 @@ export interface StreamServiceOptions
   space: KeySpace
 }
 
-/** The `stream` service of one node: its replicas and their client, the catalog, and the readers. */
-export class StreamService implements MetricSource {
+/** The streams of one node: its replicas and their client, the catalog, and the readers. */
+export class StreamNode implements MetricSource {
   readonly store: StreamStore
   readonly catalog: StreamCatalog
   readonly bytes: RangeBytes
@@ -37,7 +37,7 @@ export class StreamService implements MetricSource {
   readonly #retention: RetentionDriver
   readonly #observer = new StreamObserver()
 
-  constructor(options: StreamServiceOptions) {
+  constructor(options: StreamNodeOptions) {
     const observer = this.#observer
     this.bytes = observer.bytes
     const ranges = options.serve(streamCoprocessor, observer, { commandBytes })

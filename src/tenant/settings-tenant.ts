@@ -1,5 +1,5 @@
 import { ORDER_KEY_PATTERN } from '../domain/group-order.ts'
-import { KEY_SPACES } from '../kv/key-spaces.ts'
+import { LAZY_KEY_SPACES } from '../kv/key-spaces.ts'
 import { CLIENT_SETTINGS } from './settings-client.ts'
 import type { SettingTable } from './settings-table.ts'
 
@@ -50,14 +50,14 @@ export const TENANT_SETTINGS = {
     type: 'boolean',
     default: true,
     live: true,
-    gate: KEY_SPACES.stream.gate,
+    gate: LAZY_KEY_SPACES.stream.gate,
     sentence: 'Replays a stream to a client that subscribes to $stream/NAME. If false, such filters are ordinary ones.',
   },
   delayedPublish: {
     type: 'boolean',
     default: true,
     live: true,
-    gate: KEY_SPACES.delayed.gate,
+    gate: LAZY_KEY_SPACES.delayed.gate,
     sentence:
       'Stores a message for $delayed/SECONDS/TOPIC and publishes it to TOPIC when due. If false, such topics are ordinary ones.',
   },
@@ -68,7 +68,7 @@ export const TENANT_SETTINGS = {
     max: 100_000_000,
     unit: 'count',
     live: true,
-    gate: KEY_SPACES.delayed.gate,
+    gate: LAZY_KEY_SPACES.delayed.gate,
     sentence: 'Maximum pending delayed messages; 0 = none are accepted.',
   },
   delayedBytesMax: {
@@ -78,7 +78,7 @@ export const TENANT_SETTINGS = {
     max: 16 * GIB,
     unit: 'bytes',
     live: true,
-    gate: KEY_SPACES.delayed.gate,
+    gate: LAZY_KEY_SPACES.delayed.gate,
     sentence: 'Maximum total size of pending delayed messages, including their topics and properties.',
   },
   queueFanoutMax: {

@@ -24,7 +24,7 @@ BrokerNode.open = async (setup, ports) => {
 
 const control: Control = {
   arrive(spec) {
-    fleet ??= new Fleet(spec, { mqtt: node.mqtt!, scheduler: node.services.parts.scheduler, clock: node.clock })
+    fleet ??= new Fleet(spec, { mqtt: node.mqtt!, scheduler: node.dataPlane.parts.scheduler, clock: node.clock })
     fleet.arrive()
   },
   vanish: () => fleet?.vanish(),

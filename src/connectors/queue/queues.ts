@@ -112,7 +112,7 @@ export class InboxConnectorQueues implements ConnectorQueues {
 
   /**
    * Stores the client events that are still in memory, waiting at most `msMax`. Call it after the node's clients are
-   * disconnected, and before its services stop.
+   * disconnected, and before its data plane stops.
    */
   async close(msMax = 2_000): Promise<void> {
     const stopped = Promise.all([...this.#eventFeeds.values()].map((feed) => feed.stop()))

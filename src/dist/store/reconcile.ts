@@ -34,7 +34,7 @@ export function findRoute(reader: Reader, route: Route): Route | null {
   return value === undefined ? null : readRoute(key, value)
 }
 
-/** Stores a route if it may have been lost. Routes are derived from sessions and streams, whose services call this. */
+/** Stores a route if it may have been lost. Routes are derived from sessions and streams, whose reconcilers call this. */
 export function restoreRoute(mend: Mend, route: Route): void {
   mend.restore('dist', routeKey(route), routeValue(route))
 }

@@ -15,9 +15,9 @@ export interface NodeAudit {
 }
 
 /** Opens the audit log and connects the gRPC services to it. The caller connects the HTTP API. */
-export function openAudit({ config, cluster, ranges, services, clock, log, stops, budget }: StorageParts): NodeAudit {
+export function openAudit({ config, cluster, ranges, dataPlane, clock, log, stops, budget }: StorageParts): NodeAudit {
   const { records } = ranges
-  const { states } = services.parts
+  const { states } = dataPlane.parts
   const isDeleting = (tenant: string): boolean => states.of(tenant) === 'deleting'
   const writer = new AuditWriter({
     records,

@@ -56,7 +56,7 @@ export class BackupExport {
     let stage = given === null ? this.#stageFrom(0) : format.stages.find(({ name }) => name === given.stage)
     let position: ExportPosition | null = given?.position ?? null
     for (let reads = 0; stage !== undefined && reads < READS_MAX && !isFull(); reads++) {
-      position = await stage.export!.read({ parts, scope, position, isCivil, add, isFull }, parts.services)
+      position = await stage.export!.read({ parts, scope, position, isCivil, add, isFull }, parts.features)
       if (position === null) stage = this.#stageFrom(format.stages.indexOf(stage) + 1)
     }
     const next = stage === undefined ? null : encodeCursor(format, { cluster, stage: stage.name, position })

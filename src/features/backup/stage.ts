@@ -19,9 +19,9 @@ import type { RestoreOptions, RestoreReport } from './restore/report.ts'
 
 /**
  * All that a backup knows about one kind of data. A stage has no state, so the commands can use it without a node. On a
- * node, its methods get the `parts` of the running service that declared it.
+ * node, its methods get the `parts` of the running feature that declared it.
  */
-export interface BackupStage<Service = unknown> {
+export interface BackupStage<Parts = unknown> {
   name: string
   /** Stages are exported and restored in ascending order. README.md lists the values in use. */
   order: number
@@ -32,14 +32,14 @@ export interface BackupStage<Service = unknown> {
     /** The stage is left out while this gate is closed, because an older node may serve the next page. */
     gate?: Gate
     /** Adds the records of one storage read. Returns the position at which to continue, or null at the end. */
-    read(step: ExportStep, service: Service): Promise<ExportPosition | null> | ExportPosition | null
+    read(step: ExportStep, feature: Parts): Promise<ExportPosition | null> | ExportPosition | null
   }
   /** Returns the feature gates that the records need. If one is closed, the whole batch is refused. */
   requiredGates?(records: readonly BackupRecord[]): Gate[]
   /** Restores the records of a batch that belong to this stage. It must be idempotent. */
-  restore?(step: RestoreStep, service: Service): Promise<void>
+  restore?(step: RestoreStep, feature: Parts): Promise<void>
   /** Whether the cluster stores any data of this stage with a timestamp in cluster time. */
-  hasTimedData?(parts: RestoreParts, service: Service): Promise<boolean>
+  hasTimedData?(parts: RestoreParts, feature: Parts): Promise<boolean>
 
   // The remaining members are hooks on the records of other stages. A hook returns the record itself if it does not apply.
 
@@ -51,12 +51,12 @@ export interface BackupStage<Service = unknown> {
   /** Returns a function through which `flockmq restore` passes all records in order, before it sends them. */
   beforeSend?(): (record: BackupRecord) => BackupRecord
   /** Runs after `restore`, and returns the records that the later stages get. */
-  passOn?(step: RestoreStep, service: Service): Promise<readonly BackupRecord[]> | readonly BackupRecord[]
+  passOn?(step: RestoreStep, feature: Parts): Promise<readonly BackupRecord[]> | readonly BackupRecord[]
   /**
-   * The service's topic prefix. If a tenant's backup has ordinary topics under it, a restore turns `setting` off, unless
-   * the tenant already uses the service.
+   * The feature's topic prefix. If a tenant's backup has ordinary topics under it, a restore turns `setting` off, unless
+   * the tenant already uses the feature.
    */
-  prefix?: { setting: DefaultPrefix; isUsed(tenant: TenantId, service: Service): Promise<boolean> | boolean }
+  prefix?: { setting: DefaultPrefix; isUsed(tenant: TenantId, feature: Parts): Promise<boolean> | boolean }
 }
 
 /** The stages that a node or command knows, and their record types. */
@@ -80,8 +80,8 @@ export class BackupFormat extends RecordFormat {
 /** The parts of a node that an export uses. */
 export interface ExportParts {
   format: BackupFormat
-  /** The `parts` of all running services, as one object. */
-  services: object
+  /** The `parts` of all running features, as one object. */
+  features: object
   meta: MetaAccess['local']
   metaRanges: MetaAccess['meta']
   records: Pick<RecordStore, 'sync' | 'get' | 'getMany' | 'scan' | 'write'>

@@ -29,7 +29,7 @@ export function backupFreshness({ ranges, clock }: NodeParts): BackupFreshness {
 }
 
 export function wireRestore(node: NodeParts & { connectors: { control: ConnectorControl } }) {
-  const { inbox, retain, routes, barriers } = node.services.parts
+  const { inbox, retain, routes, barriers } = node.dataPlane.parts
   const parts = exportParts(node)
   const nodes = node.cluster.services.client(RULES_SERVICE)
   const awaitRevision = async (revision: number) => {
@@ -64,7 +64,7 @@ export function wireRestore(node: NodeParts & { connectors: { control: Connector
   return [batches, ...restorePhaseRoutes(control)]
 }
 
-function exportParts({ config, ranges, services: { parts }, clock }: NodeParts): ExportParts {
+function exportParts({ config, ranges, dataPlane: { parts }, clock }: NodeParts): ExportParts {
   const { meta, metaRanges, records } = ranges
   const exporters = { inbox: parts.inbox.exporter, retain: parts.retain.exporter }
   const verifyMeta = async (ageMsMax: number) => {
@@ -79,7 +79,7 @@ function exportParts({ config, ranges, services: { parts }, clock }: NodeParts):
     format: backupFormat(),
     ...firstUser,
     verifyMeta,
-    services: parts,
+    features: parts,
     meta,
     metaRanges,
     records,
@@ -92,7 +92,7 @@ function exportParts({ config, ranges, services: { parts }, clock }: NodeParts):
  * Returns the check that precedes each batch of a restore. A restore into a node without a cluster founds one. The check
  * fails with a retriable error until that cluster is as complete as after a first start.
  */
-function foundForRestore({ config, cluster, ranges, services }: NodeParts) {
+function foundForRestore({ config, cluster, ranges, dataPlane }: NodeParts) {
   const { underlay } = cluster
   const hasFirstUser = usesAuth(config, 'builtin') && config.plugins.authBuiltin.firstUser.name !== null
   let isFounding = false
@@ -107,7 +107,7 @@ function foundForRestore({ config, cluster, ranges, services }: NodeParts) {
       if (!isFounding)
         throw new BrokerError('UNAVAILABLE', 'This node founds a cluster for the restore unless a member replies')
     }
-    isFounding &&= !services.health().ready || (hasFirstUser && ranges.records.get(FIRST_USER_MARKER) === null)
+    isFounding &&= !dataPlane.health().ready || (hasFirstUser && ranges.records.get(FIRST_USER_MARKER) === null)
     if (isFounding) throw new BrokerError('UNAVAILABLE', 'Founding a new cluster for the restore')
     if (!dryRun && !isEmpty) underlay.restore()
   }

@@ -12,7 +12,7 @@ import { SessionWills } from './will.ts'
 export function wireClients(parts: ServingParts) {
   const { mqttClient: mqtt, inboxClient: inbox, diagnostics: nodes, clock } = parts
   const { names } = parts.cluster
-  const store = parts.services.parts.inbox
+  const store = parts.dataPlane.parts.inbox
   const sessions = new SessionAdmin({ mqtt, names, inbox, clock })
   const subscriptions = new SessionSubscriptions({
     mqtt,

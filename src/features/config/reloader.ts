@@ -21,7 +21,7 @@ export interface ReloadTarget {
     previous: Config,
     keys: Pick<LoadedConfig, 'ambiguous' | 'hidden' | 'origins'>,
   ): Promise<string[]>
-  /** Returns the services' warnings about a change that was applied. */
+  /** Returns the features' warnings about a change that was applied. */
   warnings(before: Config, after: Config): string[]
 }
 

@@ -20,12 +20,12 @@ export function startConnectorStatus(
 export function wireConnectors({
   cluster,
   connectors: { control },
-  services,
+  dataPlane,
   clock,
   log,
 }: NodeParts & { connectors: { control: ConnectorControl } }) {
   const nodes = cluster.services.client(CONNECTORS_SERVICE)
-  const { deadLetters } = services.parts.inbox
+  const { deadLetters } = dataPlane.parts.inbox
   const admin = new ConnectorAdmin({ control, deadLetters, nodes, names: cluster.names, clock, log })
   return connectorRoutes(admin, new DeadLetterAdmin(deadLetters, clock))
 }

@@ -19,7 +19,7 @@ declare module '../backup/format/records.ts' {
   }
 }
 
-type Service = {
+type Parts = {
   delayed: Pick<DelayedStoreClient, 'exportPage' | 'restore' | 'preview' | 'usage'>
   delayedDeadLetters: DeadLetterStore
 }
@@ -42,7 +42,7 @@ const DELAYED: RecordType<DelayedRecord> = {
   option: 'publishOverdue',
 }
 
-export const DELAYED_BACKUP: BackupStage<Service> = {
+export const DELAYED_BACKUP: BackupStage<Parts> = {
   name: 'delayed',
   order: 90,
   types: [DELAYED],
@@ -80,7 +80,7 @@ const LEFT_OUT =
  * been published already, by the original cluster or after an earlier restore. It becomes a dead letter, unless the caller
  * has it published.
  */
-async function restoreDelayed(step: RestoreStep, { delayed, delayedDeadLetters }: Service): Promise<void> {
+async function restoreDelayed(step: RestoreStep, { delayed, delayedDeadLetters }: Parts): Promise<void> {
   const { parts, isCivil, options, report } = step
   const { clock } = parts
   const { dryRun, publishOverdue } = options

@@ -1,4 +1,4 @@
-import { DelayedService } from '../../delayed/node.ts'
+import { DelayedNode } from '../../delayed/node.ts'
 import { nameDelayed, reconcileDelayed } from '../../delayed/store/reconcile.ts'
 import type { Router } from '../../mqtt/index.ts'
 import { DeadLetterAdmin } from '../dead-letters/admin.ts'
@@ -11,7 +11,7 @@ import { DelayedPrefix } from './prefix.ts'
 import { delayedRoutes } from './routes.ts'
 import { DELAYED_SALVAGE } from './salvage.ts'
 
-export const delayedService = {
+export const delayedFeature = {
   keySpace: {
     name: 'delayed',
     nameRecord: nameDelayed,
@@ -23,7 +23,7 @@ export const delayedService = {
     const { ranges, ledIds, settings, clock } = context
     const { deadLetters } = context.inbox
     let router: Router | null = null
-    const service = new DelayedService({
+    const node = new DelayedNode({
       ...context,
       space: ranges.keySpace('delayed'),
       led: () => ledIds('delayed'),
@@ -31,8 +31,8 @@ export const delayedService = {
       watchHeld: (listener) => context.states.watch(listener),
       isOpen: (gate) => ranges.isOpen(gate),
     })
-    const delayed = service.client
-    context.rangeBytes.set('delayed', service.bytes)
+    const delayed = node.client
+    context.rangeBytes.set('delayed', node.bytes)
     return {
       parts: { delayed, delayedDeadLetters: deadLetters },
       prefixes: [new DelayedPrefix(context, delayed)],
@@ -42,7 +42,7 @@ export const delayedService = {
       },
       start: (started) => {
         router = started
-        service.start(delayedOutlet({ ...context, router, deadLetters }))
+        node.start(delayedOutlet({ ...context, router, deadLetters }))
       },
       routes: () =>
         delayedRoutes(
@@ -50,8 +50,8 @@ export const delayedService = {
           new DeadLetterAdmin(deadLetters, clock),
           republisher(context, router!),
         ),
-      collect: (sink) => service.collect(sink),
-      drain: (msMax) => service.stop(msMax),
+      collect: (sink) => node.collect(sink),
+      drain: (msMax) => node.stop(msMax),
     } satisfies RunningFeature
   },
 } satisfies FeatureDescriptor

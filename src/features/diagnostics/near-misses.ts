@@ -12,7 +12,7 @@ type NearMiss = NearMisses['nearMisses'][number]
 
 export type NearMisses = Pick<Static<typeof EXPLANATION>, 'nearMisses' | 'nearMissesComplete'>
 
-interface Services {
+interface Clients {
   dist: Pick<Stub<DistRpc>, 'findNearMisses'>
   mqtt: Pick<MqttServiceClient, 'subscribers'>
 }
@@ -20,7 +20,7 @@ interface Services {
 /** Maximum clean sessions that are named for one filter on one node. */
 const CLIENTS_MAX = 3
 
-export async function findNearMisses({ dist, mqtt }: Services, request: FindNearMissesRequest): Promise<NearMisses> {
+export async function findNearMisses({ dist, mqtt }: Clients, request: FindNearMissesRequest): Promise<NearMisses> {
   // A node of an older release lacks the method, which must not fail the rest of the explanation.
   const response = await dist.findNearMisses(request).catch((error) => {
     if (error instanceof BrokerError) return { nearMisses: [], complete: false }

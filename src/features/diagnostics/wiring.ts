@@ -14,7 +14,7 @@ import { Traces } from './traces.ts'
 
 export function wireDiagnostics(parts: ServingParts) {
   const { cluster, mqttClient: mqtt, ranges, plugins, clock } = parts
-  const { router, forecast, inbox } = parts.services.parts
+  const { router, forecast, inbox } = parts.dataPlane.parts
   const explain = new Explain({
     node: parts.config.node.name,
     path: (tenant, topic) => topicPath({ topics: router.topics, forecast }, tenant, topic),
@@ -37,17 +37,17 @@ export function wireDiagnostics(parts: ServingParts) {
 }
 
 /** Serves the `Diagnostics` gRPC service, and returns its client. */
-export function startDiagnostics({ cluster, mqtt, services, plugins, clock }: NodeParts): DiagnosticsClient {
+export function startDiagnostics({ cluster, mqtt, dataPlane, plugins, clock }: NodeParts): DiagnosticsClient {
   const { settings, events } = plugins
   const self = cluster.underlay.self.id
   const sessions = mqtt?.sessions ?? null
   const traces = new LocalTraces({ sessions, events, clock: civilClock(clock), memory: cluster.callerMemory })
   const recentEvents = new RecentEvents(events, clock)
-  services.parts.states.onDeleted((tenant) => {
+  dataPlane.parts.states.onDeleted((tenant) => {
     recentEvents.forget(tenant)
     for (const { id } of traces.list(tenant)) traces.end(tenant, id)
   })
-  const storedByTenant = () => services.storedByTenant()
+  const storedByTenant = () => dataPlane.storedByTenant()
   cluster.services.serve(
     DIAGNOSTICS_SERVICE,
     new DiagnosticsServer({

@@ -9,7 +9,7 @@ import type { TenantData } from '../tenant/deletion/tenant-data.ts'
 
 const PAGE = { limit: 500, bytesMax: 256 * 1024 }
 
-export const distService = {
+export const distFeature = {
   keySpace: {
     name: 'dist',
     nameRecord: nameRoute,

@@ -6,7 +6,7 @@ import type { NodeParts } from '../node-parts.ts'
  * Starts the Dist (subscription routing) service and returns its client. A node serves it only if it has the `dist`
  * role or keeps a copy of the routing table.
  */
-export function startDist({ config, cluster, services }: NodeParts): DistClient {
+export function startDist({ config, cluster, dataPlane }: NodeParts): DistClient {
   const { roles } = config.node
   const { members, names } = cluster
   const idOf = (name: string) =>
@@ -17,7 +17,7 @@ export function startDist({ config, cluster, services }: NodeParts): DistClient 
     const forwardTo = hasTable ? null : client.remote
     cluster.services.serve(
       DIST_SERVICE,
-      new DistServer({ dist: services.parts.dist, node: cluster.underlay.self.id, forwardTo }),
+      new DistServer({ dist: dataPlane.parts.dist, node: cluster.underlay.self.id, forwardTo }),
     )
   }
   return client

@@ -21,7 +21,7 @@ import { EventHistory } from '../events/history.ts'
 import { connectionsOf, type NodeParts } from '../node-parts.ts'
 import { problemViews } from '../queues/views.ts'
 import { PAGE_MAX } from '../ranges/range-collector.ts'
-import type { RangeAdminServices } from '../ranges/routes.ts'
+import type { RangeAdmins } from '../ranges/routes.ts'
 import { spaceView } from '../space/view.ts'
 import type { NodeSpace } from '../space/wiring.ts'
 import { tenantsWithFormerDefault } from '../users/default-role.ts'
@@ -40,7 +40,7 @@ import { DOCTOR_SERVICE, Doctor } from './service.ts'
 interface Sources {
   /** Null in a worker. */
   certificates: CertificateMonitor | null
-  rangeAdmin: RangeAdminServices
+  rangeAdmin: RangeAdmins
   reloader: ConfigReloader
   listening: readonly Listener[]
   metrics: readonly MetricSource[]
@@ -82,7 +82,7 @@ export function startDoctor(parts: NodeParts & { space: NodeSpace }, sources: So
     },
     queues: async () => {
       // A node that does not know the ranges yet has a finding for that.
-      const found = await parts.services.parts.inbox.queues.problems(null).catch((error: unknown) => {
+      const found = await parts.dataPlane.parts.inbox.queues.problems(null).catch((error: unknown) => {
         if (error instanceof BrokerError) return { queues: [], largest: [] }
         throw error
       })

@@ -5,14 +5,14 @@ import { GROUP_KIND, RETIRED_SECTION } from '../../groups/records.ts'
 import { isDeclared } from '../../kv/catalog/kind.ts'
 import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { DeadLetterAdmin } from '../dead-letters/admin.ts'
-import type { FeatureDescriptor, RunningFeature, ServiceConfiguration } from '../descriptor.ts'
+import type { FeatureConfiguration, FeatureDescriptor, RunningFeature } from '../descriptor.ts'
 import { sectionData } from '../tenant/deletion/metadata.ts'
 import { GROUP_BACKUP } from './backup.ts'
 import { restoreDefinitions, restoreQueues } from './mend.ts'
 import { groupRoutes } from './routes.ts'
 import { GroupViews } from './views.ts'
 
-export const groupsService = {
+export const groupsFeature = {
   sections: [{ name: GROUP_KIND.section, verify, isConfigured: (value) => isDeclared(GROUP_KIND.decode(value)) }],
   catalog: GROUP_KIND,
   backup: GROUP_BACKUP,
@@ -45,7 +45,7 @@ function verify({ value }: { value: Uint8Array }): void {
   if (GROUP_KIND.decode(value) === null) throw new BrokerError('INVALID_ARGUMENT', "A group's definition is unreadable")
 }
 
-function configurationOf(catalog: GroupCatalog): ServiceConfiguration {
+function configurationOf(catalog: GroupCatalog): FeatureConfiguration {
   return {
     apply: (config) => catalog.configure(config.groups),
     applied: (msMax) => catalog.whenConfigured(msMax),

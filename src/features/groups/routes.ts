@@ -12,14 +12,14 @@ import type { GroupViews } from './views.ts'
 
 const tag = 'groups'
 
-export interface GroupServices {
+export interface GroupDependencies {
   groups: GroupAdmin
   views: GroupViews
   settings: Pick<SettingsSource, 'of'>
   deadLetters: DeadLetterAdmin
 }
 
-export function groupRoutes({ groups, views, settings, deadLetters }: GroupServices) {
+export function groupRoutes({ groups, views, settings, deadLetters }: GroupDependencies) {
   const listPage = async (tenant: TenantId | null, page: DefinitionPage, checkpoint: () => Promise<void>) => {
     const { entries, next } = pageOfDefinitions(page, (countMax, after) => groups.list(tenant, countMax, after))
     return { ...(await views.list(entries, checkpoint)), next }

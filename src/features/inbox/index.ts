@@ -9,7 +9,7 @@ import type { FeatureDescriptor } from '../descriptor.ts'
 import { INBOX_BACKUP } from './backup/index.ts'
 import { INBOX_SALVAGE } from './salvage.ts'
 
-export const inboxService = {
+export const inboxFeature = {
   keySpace: {
     name: 'inbox',
     nameRecord: nameInboxRecord,

@@ -8,11 +8,11 @@ import type { NodeParts } from '../node-parts.ts'
  * `inbox` role, which store the sessions. It also runs on nodes with the `mqtt` role, because only those can enforce
  * the tenants' quotas.
  */
-export function startInbox({ config, cluster, services, plugins, clock }: NodeParts): InboxClient {
+export function startInbox({ config, cluster, dataPlane, plugins, clock }: NodeParts): InboxClient {
   const { roles } = config.node
-  const { inbox, table } = services.parts
+  const { inbox, table } = dataPlane.parts
   const editor = new StoredSubscriptions({
-    ...services.parts,
+    ...dataPlane.parts,
     clock,
     settings: plugins.settings,
     quotas: table.quotas,

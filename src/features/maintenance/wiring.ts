@@ -1,7 +1,7 @@
 import { within } from '../../base/time/clock.ts'
 import { eventLevel } from '../../telemetry/logging.ts'
 import { connectionsOf, type NodeParts, redirectorOf } from '../node-parts.ts'
-import type { RangeAdminServices } from '../ranges/routes.ts'
+import type { RangeAdmins } from '../ranges/routes.ts'
 import { Departure } from './departure.ts'
 import { Drain, type DrainOptions } from './drain.ts'
 import { Eviction } from './eviction.ts'
@@ -77,7 +77,7 @@ export function evictWhenSlow(parts: NodeParts): void {
 
 function createStopPermission(
   { cluster, ranges, clock, log }: NodeParts,
-  { collector, stores }: RangeAdminServices,
+  { collector, stores }: RangeAdmins,
 ): StopPermission {
   return new StopPermission({
     self: cluster.underlay.self.id,
@@ -96,8 +96,6 @@ export function wireRebalance({ rebalance }: { rebalance: Rebalance }) {
   return rebalanceRoutes(rebalance)
 }
 
-export function wireMaintenance(
-  parts: NodeParts & { logLevels: LogLevels; drain: Drain; rangeAdmin: RangeAdminServices },
-) {
+export function wireMaintenance(parts: NodeParts & { logLevels: LogLevels; drain: Drain; rangeAdmin: RangeAdmins }) {
   return maintenanceRoutes(parts.logLevels, parts.drain, createStopPermission(parts, parts.rangeAdmin))
 }

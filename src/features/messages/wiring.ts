@@ -8,8 +8,8 @@ import { publishRoutes } from './routes.ts'
 import { LiveMessages } from './subscribe-sse.ts'
 
 /** Returns the routes that publish and stream messages. They work on a node with any roles. */
-export function wireMessages({ config, cluster, services, plugins, mqttClient, clock }: ServingParts) {
-  const { table, retain, router } = services.parts
+export function wireMessages({ config, cluster, dataPlane, plugins, mqttClient, clock }: ServingParts) {
+  const { table, retain, router } = dataPlane.parts
   const live = new LiveMessages({
     meter: router.meter,
     liveBarrier: router.liveBarrier,
@@ -24,8 +24,8 @@ export function wireMessages({ config, cluster, services, plugins, mqttClient, c
 
 /** Wires requests to devices, and returns their API route. It works on a node with any roles. */
 export function wireRequests(parts: ServingParts) {
-  const { config, cluster, ranges, services, publisher, clock } = parts
-  const { table, router } = services.parts
+  const { config, cluster, ranges, dataPlane, publisher, clock } = parts
+  const { table, router } = dataPlane.parts
   const canWithdraw = (): boolean => ranges.meta.state.isOpen('withdrawn-commands')
   const requests = new RequestRouter({
     peers: cluster.peers,

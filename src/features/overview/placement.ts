@@ -5,11 +5,11 @@ import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import {
   balancingProgress,
   type ClusterState,
+  keySpaceRules,
   notLeading,
   type Rules,
   type RuleText,
   type SplitTolerance,
-  serviceRules,
   splitTolerance,
 } from '../../kv/balance/index.ts'
 import type { FailureTolerance } from '../../kv/controller/availability.ts'
@@ -57,9 +57,9 @@ export function clusterTolerance(
   const isAlone = new Set(state.stores.map(({ id }) => names.of(id))).size < 2
   if (isAlone || state.ranges.length === 0 || (state.gaps ?? []).length > 0) return tolerance
   tolerance.networkSplits = describeSplits(splitTolerance(state, rules), votersOf(state, names))
-  const services = state.ranges.map(({ descriptor }) => descriptor.service)
+  const keySpaces = state.ranges.map(({ descriptor }) => descriptor.service)
   if (rules.hasHome && hasNodesForTwoFailures(state))
-    tolerance.twoFailuresCommand = twoFailuresCommand(services, rules, textsOf(sources.meta.state))
+    tolerance.twoFailuresCommand = twoFailuresCommand(keySpaces, rules, textsOf(sources.meta.state))
   return tolerance
 }
 
@@ -108,16 +108,16 @@ function hasNodesForTwoFailures({ stores }: ClusterState): boolean {
   return STATEFUL_ROLES.every((role) => hostsOf(role).length >= TWO_FAILURES_VOTERS)
 }
 
-/** @param set the rules that operators have set. Those of a service take precedence over `voters`. */
+/** @param set the rules that operators have set. Those of a key space take precedence over `voters`. */
 export function twoFailuresCommand(
-  services: readonly string[],
+  keySpaces: readonly string[],
   rules: Rules,
   set: readonly RuleText[],
 ): string | undefined {
   const texts = new Map(set)
-  const ruleOf = (service: string): string =>
-    [`services.${service}.voters`, `services.${roleOf(service)}.voters`].find((name) => texts.has(name)) ?? 'voters'
-  const names = services.filter((service) => serviceRules(rules, service).voters < TWO_FAILURES_VOTERS).map(ruleOf)
+  const ruleOf = (keySpace: string): string =>
+    [`services.${keySpace}.voters`, `services.${roleOf(keySpace)}.voters`].find((name) => texts.has(name)) ?? 'voters'
+  const names = keySpaces.filter((keySpace) => keySpaceRules(rules, keySpace).voters < TWO_FAILURES_VOTERS).map(ruleOf)
   const commands = [...new Set(names)].sort().map((name) => `flockmq balancers set ${name} ${TWO_FAILURES_VOTERS}`)
   return commands.join(' && ') || undefined
 }

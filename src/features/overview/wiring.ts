@@ -2,7 +2,7 @@ import { cpuTimeMs } from '../../process/busy-time.ts'
 import { History } from '../../telemetry/history.ts'
 import { settingsStatus } from '../config/agreed/wiring.ts'
 import type { NodeParts } from '../node-parts.ts'
-import type { RangeAdminServices } from '../ranges/routes.ts'
+import type { RangeAdmins } from '../ranges/routes.ts'
 import { Monitor } from './monitor.ts'
 import { clusterBalancing, clusterTolerance } from './placement.ts'
 import { monitorRoutes } from './routes.ts'
@@ -13,19 +13,19 @@ import { MONITOR_SERVICE, MonitorServer } from './service.ts'
  */
 export function startMonitor(
   parts: NodeParts,
-  { stores }: RangeAdminServices,
+  { stores }: RangeAdmins,
 ): { monitor: Monitor; usage: MonitorServer['usage'] } {
-  const { cluster, ranges, services, plugins, clock, stops } = parts
+  const { cluster, ranges, dataPlane, plugins, clock, stops } = parts
   const { readiness, storeReports } = ranges
   const history = new History({
-    traffic: services.parts.traffic,
+    traffic: dataPlane.parts.traffic,
     drops: plugins.events.drops,
-    storedByTenant: services.storedByTenant,
+    storedByTenant: dataPlane.storedByTenant,
     cpuMs: cpuTimeMs,
     clock,
   })
   history.start()
-  services.parts.states.onDeleted((tenant) => history.forget(tenant))
+  dataPlane.parts.states.onDeleted((tenant) => history.forget(tenant))
   stops.push(async () => history.stop())
   const server = new MonitorServer({
     history,

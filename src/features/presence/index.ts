@@ -7,7 +7,7 @@ import { PRESENCE_BACKUP } from './backup.ts'
 import { presenceRoutes } from './routes.ts'
 
 /** Presence has no key space. `inbox` records each change with its session, and `retain` keeps the published states. */
-export const presenceService = {
+export const presenceFeature = {
   backup: PRESENCE_BACKUP,
   open({ ranges, inbox, retain, settings, states, clock, log }) {
     const admin = new PresenceAdmin({ retain, settings, clock })

@@ -3,7 +3,7 @@ import { TOPICS_SERVICE } from '../topics/service.ts'
 import { QueueAdmin } from './queue-admin.ts'
 import { queueRoutes } from './routes.ts'
 
-export function wireQueues({ cluster, services, mqttClient: mqtt, clock }: ServingParts) {
+export function wireQueues({ cluster, dataPlane, mqttClient: mqtt, clock }: ServingParts) {
   const topics = cluster.services.client(TOPICS_SERVICE)
-  return queueRoutes(new QueueAdmin({ inbox: services.parts.inbox, mqtt, topics, names: cluster.names, clock }))
+  return queueRoutes(new QueueAdmin({ inbox: dataPlane.parts.inbox, mqtt, topics, names: cluster.names, clock }))
 }

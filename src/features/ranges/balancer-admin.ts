@@ -16,7 +16,7 @@ import {
   type RuleText,
   textsFrom,
 } from '../../kv/balance/index.ts'
-import { serviceRules } from '../../kv/balance/rules.ts'
+import { keySpaceRules } from '../../kv/balance/rules.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import { KEY_SPACES_SECTION } from '../../kv/controller/key-space-record.ts'
 import { ANY_KEY } from '../../kv/controller/meta-settings.ts'
@@ -27,7 +27,7 @@ import {
   rulesFromTexts,
   textsOf,
 } from '../../kv/controller/rules.ts'
-import { KEY_SPACE_NAMES, KEY_SPACES } from '../../kv/key-spaces.ts'
+import { LAZY_KEY_SPACE_NAMES, LAZY_KEY_SPACES } from '../../kv/key-spaces.ts'
 import type { MetaResponse, MetaState } from '../../kv/meta/index.ts'
 import type { BALANCER_LIST, BALANCER_RULE } from './schemas.ts'
 
@@ -56,8 +56,8 @@ export interface BalancerList extends Static<typeof BALANCER_LIST> {
   plan: PlanItem[]
 }
 
-/** The services that store their data in ranges. Balancer rules, such as the replica count, can be set for each. */
-const SERVICES = ['cluster', 'dist', 'inbox', 'retain'] as const
+/** The key spaces that store their data in ranges. Balancer rules, such as the replica count, can be set for each. */
+const KEY_SPACES = ['cluster', 'dist', 'inbox', 'retain'] as const
 const VALUE_CHARS_MAX = 16_384
 
 /** Shows the range balancers and their planned actions, and changes their rules. */
@@ -94,28 +94,28 @@ export class BalancerAdmin {
   /** Returns the rules of the range balancers with their values, except those of key spaces that are not in use. */
   rules(): RuleInfo[] {
     const state = this.#options.state()
-    const unused = KEY_SPACE_NAMES.filter((name) => state.setting(KEY_SPACES_SECTION, name) === null)
+    const unused = LAZY_KEY_SPACE_NAMES.filter((name) => state.setting(KEY_SPACES_SECTION, name) === null)
     return this.#allRules().filter(
-      ({ name, source }) => source === 'set' || !unused.some((service) => name.startsWith(`services.${service}.`)),
+      ({ name, source }) => source === 'set' || !unused.some((keySpace) => name.startsWith(`services.${keySpace}.`)),
     )
   }
 
   /** Returns the rules that can be set. Those of a key space can be set once its feature gate is open. */
   #allRules(): RuleInfo[] {
     const { replication, state, rules } = this.#options
-    const keySpaces = KEY_SPACE_NAMES.filter((name) => state().isOpen(KEY_SPACES[name].gate))
+    const keySpaces = LAZY_KEY_SPACE_NAMES.filter((name) => state().isOpen(LAZY_KEY_SPACES[name].gate))
     const inherited = { ...rules(), services: { ...rules().services } }
     for (const name of keySpaces) inherited.services[name] = {}
     const defaults = besideOlderReleases(rulesFromTexts(null, []), state())
-    const built = new Map([...textsFrom(inherited, keySpaces), ...textsFrom(defaults, SERVICES)])
+    const built = new Map([...textsFrom(inherited, keySpaces), ...textsFrom(defaults, KEY_SPACES)])
     // A default voter count depends on the other rules in effect.
-    for (const service of SERVICES) {
-      const services = Object.assign({}, rules().services, { [service]: {} })
-      built.set(`services.${service}.voters`, String(serviceRules({ ...rules(), services }, service).voters))
+    for (const keySpace of KEY_SPACES) {
+      const services = Object.assign({}, rules().services, { [keySpace]: {} })
+      built.set(`services.${keySpace}.voters`, String(keySpaceRules({ ...rules(), services }, keySpace).voters))
     }
     const configured = new Map(configuredTexts(replication(), textsOf(state())))
     const set = new Map(textsOf(state()))
-    const effective = textsFrom(rules(), [...SERVICES, ...keySpaces])
+    const effective = textsFrom(rules(), [...KEY_SPACES, ...keySpaces])
     return effective.map(([name, value]): RuleInfo => {
       const source = set.has(name) ? 'set' : configured.has(name) ? 'configuration' : 'default'
       return { name, value, source, otherwise: configured.get(name) ?? built.get(name)! }

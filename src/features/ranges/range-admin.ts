@@ -145,8 +145,8 @@ export class RangeAdmin {
     const { store, collector } = this.#options
     if (end === undefined)
       throw invalidArgument(`Cannot merge range "${id}": it is the last range, so it has no right neighbour`)
-    const service = this.#leaderStats(id).descriptor.service
-    const right = await this.#rightOf(service, hexOf(end), collector)
+    const keySpace = this.#leaderStats(id).descriptor.service
+    const right = await this.#rightOf(keySpace, hexOf(end), collector)
     if (right === null)
       throw new BrokerError(
         'NOT_FOUND',
@@ -156,10 +156,10 @@ export class RangeAdmin {
     return { done: true, message: `Merged range "${right}" into range "${id}"` }
   }
 
-  async #rightOf(service: string, start: string, collector: RangeCollector): Promise<string | null> {
+  async #rightOf(keySpace: string, start: string, collector: RangeCollector): Promise<string | null> {
     let after: string | null = ''
     while (after !== null) {
-      const page = await collector.list({ service, id: null, after, limit: 1_000 })
+      const page = await collector.list({ service: keySpace, id: null, after, limit: 1_000 })
       const found = page.ranges.find((range) => range.start === start)
       if (found !== undefined) return found.id
       after = page.next

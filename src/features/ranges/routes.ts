@@ -4,7 +4,7 @@ import { choice, field, object, optional } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
-import { KEY_SPACE_NAMES } from '../../kv/key-spaces.ts'
+import { LAZY_KEY_SPACE_NAMES } from '../../kv/key-spaces.ts'
 import type { BalancerAdmin } from './balancer-admin.ts'
 import type { Decommissioner } from './decommission.ts'
 import type { FeatureGateAdmin } from './feature-gates.ts'
@@ -22,8 +22,8 @@ import {
 } from './schemas.ts'
 import type { StoreInfo } from './stores.ts'
 
-/** The admin services that the HTTP API's range routes call. */
-export interface RangeAdminServices {
+/** The admin classes that the HTTP API's range routes call. */
+export interface RangeAdmins {
   collector: RangeCollector
   balancerAdmin: BalancerAdmin
   rangeAdmin: RangeAdmin
@@ -52,14 +52,14 @@ export function rangeRoutes({
   gates,
   names,
   stores,
-}: RangeAdminServices) {
+}: RangeAdmins) {
   return [
     route('GET /ranges', {
       role: 'read',
       tag: 'ranges',
       summary: 'List the ranges (shards of the stored data) with their replicas.',
       query: {
-        service: choice(['cluster', ...STATEFUL_ROLES, ...KEY_SPACE_NAMES], { type: 'string' }),
+        service: choice(['cluster', ...STATEFUL_ROLES, ...LAZY_KEY_SPACE_NAMES], { type: 'string' }),
         after: field('string'),
         limit: limitSchema,
       },

@@ -7,12 +7,12 @@ import { Decommissioner } from './decommission.ts'
 import { FeatureGateAdmin } from './feature-gates.ts'
 import { RangeAdmin } from './range-admin.ts'
 import { RangeCollector } from './range-collector.ts'
-import type { RangeAdminServices } from './routes.ts'
+import type { RangeAdmins } from './routes.ts'
 import { rangeRoutes } from './routes.ts'
 import { storesOf } from './stores.ts'
 
-/** Creates the services with which operators manage ranges, balancers, the removal of nodes, and feature gates. */
-export function createRangeAdminServices({
+/** Creates the classes with which operators manage ranges, balancers, the removal of nodes, and feature gates. */
+export function createRangeAdmins({
   cluster,
   ranges,
   nodeClient: nodes,
@@ -20,7 +20,7 @@ export function createRangeAdminServices({
   retiredWorkers,
   clock,
   log,
-}: NodeParts): RangeAdminServices {
+}: NodeParts): RangeAdmins {
   const { members, names } = cluster
   const isWorker = (id: string) => cluster.isWorker(id)
   const collector = new RangeCollector({
@@ -99,6 +99,6 @@ export function createRangeAdminServices({
   }
 }
 
-export function wireRanges({ rangeAdmin }: { rangeAdmin: RangeAdminServices }) {
+export function wireRanges({ rangeAdmin }: { rangeAdmin: RangeAdmins }) {
   return rangeRoutes(rangeAdmin)
 }

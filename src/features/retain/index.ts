@@ -3,7 +3,7 @@ import type { FeatureDescriptor } from '../descriptor.ts'
 import { RETAIN_BACKUP } from './backup.ts'
 import { RETAIN_SALVAGE } from './salvage.ts'
 
-export const retainService = {
+export const retainFeature = {
   keySpace: {
     name: 'retain',
     nameRecord: nameRetained,

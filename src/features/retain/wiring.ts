@@ -7,8 +7,8 @@ import { RetainedAdmin } from './admin.ts'
 import { retainedRoutes } from './routes.ts'
 
 /** Serves the `Retain` gRPC service, and returns the routes for retained messages. They work on a node with any roles. */
-export function wireRetained({ config, cluster, ranges, services, plugins, publisher, clock }: ServingParts) {
-  const { retain, router } = services.parts
+export function wireRetained({ config, cluster, ranges, dataPlane, plugins, publisher, clock }: ServingParts) {
+  const { retain, router } = dataPlane.parts
   const { roles } = config.node
   const server = new RetainServer({
     retain,

@@ -13,7 +13,7 @@ import type { Setting, SettingChange } from '../../kv/meta/index.ts'
 import { compileRules, gatedIn } from '../../rules/compile.ts'
 import type { RuleDefinition, RuleHost } from '../../rules/contract.ts'
 import { readDefinitions } from '../../rules/definition.ts'
-import type { PendingDefinition, ServiceConfiguration } from '../descriptor.ts'
+import type { FeatureConfiguration, PendingDefinition } from '../descriptor.ts'
 import type { RuleCatalog } from './catalog.ts'
 import { checkSize, checkTogether, writeList } from './lists.ts'
 import {
@@ -45,7 +45,7 @@ const NONE = digestOf([])
  * Connects the rules to this node's configuration file. A tenant's list is one field, and removing it is an edit. The
  * stored list has the digest of each node's file, which earlier releases read and write too.
  */
-export class ConfiguredRules implements ServiceConfiguration {
+export class ConfiguredRules implements FeatureConfiguration {
   readonly #parts: ConfiguredParts
   readonly #follower: FileFollower
   readonly #lists = new WeakMap<Setting, RuleList | null>()

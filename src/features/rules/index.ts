@@ -4,7 +4,7 @@ import { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { Router } from '../../mqtt/index.ts'
 import { DeadLetterAdmin } from '../dead-letters/admin.ts'
 import { republisher } from '../dead-letters/republish.ts'
-import type { FeatureDescriptor, RunningFeature, ServiceConfiguration } from '../descriptor.ts'
+import type { FeatureConfiguration, FeatureDescriptor, RunningFeature } from '../descriptor.ts'
 import { removeSettings } from '../tenant/deletion/metadata.ts'
 import { RuleAdmin } from './admin.ts'
 import { checkList, RULES_BACKUP } from './backup.ts'
@@ -20,7 +20,7 @@ import { RULES_SERVICE, rulesServer } from './rpc-service.ts'
 import { RuleStatistics } from './statistics.ts'
 import { RulesStep, ruleHost } from './step.ts'
 
-export const rulesService = {
+export const rulesFeature = {
   sections: [
     { name: RULES_SECTION, restricts: true, verify: checkList },
     { name: CONFIGURED_SECTION, verify: checkList, isConfigured: () => true },
@@ -81,7 +81,7 @@ export const rulesService = {
       start: (started) => {
         router = started
       },
-      configuration: configured as ServiceConfiguration,
+      configuration: configured as FeatureConfiguration,
       routes: ({ rpc }) => {
         rpc.serve(RULES_SERVICE, rulesServer(meta, catalog, statistics))
         const nodes = rpc.client(RULES_SERVICE)

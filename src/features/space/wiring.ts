@@ -12,9 +12,9 @@ export interface NodeSpace {
 
 /** Watches this node's disk, and makes this process apply the ceilings of all nodes. */
 export function startSpace(parts: StorageParts, engine: Engine): NodeSpace {
-  const { context, cluster, ranges, services, clock, log, stops } = parts
+  const { context, cluster, ranges, dataPlane, clock, log, stops } = parts
   const reports = new SpaceReports(cluster.overlay.keys)
-  const apply = (): void => services.parts.ceilings.replace(reports.ceilings())
+  const apply = (): void => dataPlane.parts.ceilings.replace(reports.ceilings())
   apply()
   stops.push(reports.watch(apply))
   const stores = (): number =>
@@ -32,12 +32,12 @@ export function wireSpace({ space, cluster }: Pick<StorageParts, 'cluster'> & { 
   return spaceRoutes(space.reports, cluster.names)
 }
 
-function localData({ ranges, services }: StorageParts): LocalData {
-  const { inbox, streams } = services.parts
+function localData({ ranges, dataPlane }: StorageParts): LocalData {
+  const { inbox, streams } = dataPlane.parts
   const sum = (items: { bytes: number }[]): number => items.reduce((total, { bytes }) => total + bytes, 0)
   return {
     totals() {
-      const { sessions, retained } = services.storedByTenant('replicas')
+      const { sessions, retained } = dataPlane.storedByTenant('replicas')
       const copied = sessions.count(null, 'bytes') + sum(inbox.sizes.connectors()) + retained.count(null, 'bytes')
       return { copied, streams: sum(streams.localBytes()) }
     },
@@ -48,7 +48,7 @@ function localData({ ranges, services }: StorageParts): LocalData {
     byTenant() {
       const stored = new Map<string, number>()
       const add = (tenant: string, bytes: number) => stored.set(tenant, (stored.get(tenant) ?? 0) + bytes)
-      const { sessions, retained } = services.storedByTenant('replicas')
+      const { sessions, retained } = dataPlane.storedByTenant('replicas')
       for (const [tenant, { bytes }] of sessions.entries()) add(tenant, bytes)
       for (const [tenant] of retained.entries()) add(tenant, 0)
       for (const { tenant, bytes } of [...inbox.sizes.connectors(), ...streams.localBytes()]) add(tenant, bytes)

@@ -11,7 +11,7 @@ import {
   parseStreamDefinition,
   type Stream,
   type StreamDefinition,
-  type StreamService,
+  type StreamNode,
 } from '../../stream/index.ts'
 import { quote } from '../messages/dto.ts'
 import { filterWarnings, withWarnings } from '../typing-warnings.ts'
@@ -37,7 +37,7 @@ type Contents = Pick<
 >
 
 export interface StreamAdminParts {
-  streams: Pick<StreamService, 'catalog' | 'store' | 'readers'>
+  streams: Pick<StreamNode, 'catalog' | 'store' | 'readers'>
   names: Pick<NodeNames, 'of' | 'replaceIds'>
   clock: Clock
 }

@@ -1,10 +1,10 @@
 import { BrokerError } from '../../base/errors.ts'
 import { isDeclared } from '../../kv/catalog/kind.ts'
 import { decodeRecord, STREAM_KIND, STREAMS_SECTION } from '../../stream/catalog/records.ts'
-import { StreamService } from '../../stream/node.ts'
+import { StreamNode } from '../../stream/node.ts'
 import { nameStreamRecord, reconcileStreams } from '../../stream/store/reconcile.ts'
 import { AREA, parseKey } from '../../stream/store/schema.ts'
-import type { FeatureDescriptor, RunningFeature, ServiceConfiguration } from '../descriptor.ts'
+import type { FeatureConfiguration, FeatureDescriptor, RunningFeature } from '../descriptor.ts'
 import type { TenantData } from '../tenant/deletion/tenant-data.ts'
 import { StreamAdmin } from './admin.ts'
 import { STREAM_BACKUP } from './backup/index.ts'
@@ -18,7 +18,7 @@ import { StreamReceiver } from './receiver.ts'
 import { streamRoutes } from './routes.ts'
 import { STREAM_SALVAGE } from './salvage.ts'
 
-export const streamService = {
+export const streamFeature = {
   keySpace: {
     name: 'stream',
     nameRecord: nameStreamRecord,
@@ -32,7 +32,7 @@ export const streamService = {
   backup: STREAM_BACKUP,
   open(context) {
     const { ranges, ledIds, inbox, clock, log } = context
-    const streams = new StreamService({
+    const streams = new StreamNode({
       ...context,
       space: ranges.keySpace('stream'),
       led: () => ledIds('stream'),
@@ -70,7 +70,7 @@ export const streamService = {
   },
 } satisfies FeatureDescriptor
 
-function configurationOf({ catalog }: StreamService): ServiceConfiguration {
+function configurationOf({ catalog }: StreamNode): FeatureConfiguration {
   return {
     apply: (config, ambiguous) => catalog.configure(config.streams, ambiguous),
     applied: (msMax) => catalog.configured(msMax),
@@ -85,7 +85,7 @@ function configurationOf({ catalog }: StreamService): ServiceConfiguration {
 }
 
 /** A tenant's keys in the `stream` key space. */
-function tenantRecords({ catalog, store, removal }: StreamService): TenantData {
+function tenantRecords({ catalog, store, removal }: StreamNode): TenantData {
   return {
     async count(tenant) {
       let streamMessages = 0

@@ -45,8 +45,8 @@ export interface StreamDependencies {
   meter?: TrafficMeter
 }
 
-export function streamRoutes(services: StreamDependencies) {
-  const { admin, history, readers } = services
+export function streamRoutes(dependencies: StreamDependencies) {
+  const { admin, history, readers } = dependencies
   return [
     route('GET /streams', {
       role: 'read',
@@ -110,7 +110,7 @@ export function streamRoutes(services: StreamDependencies) {
       handle: async ({ params, query: { order, limit = PAGE_DEFAULT, ...selection }, checkpoint }) =>
         history.read(await admin.find(params), { ...selection, reverse: order === 'newest', limit }, checkpoint),
     }),
-    ...fieldRoutes(services),
+    ...fieldRoutes(dependencies),
     route('GET /tenants/{tenant}/streams/{name}/count', {
       role: 'publish',
       tag,

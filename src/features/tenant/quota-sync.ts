@@ -19,7 +19,7 @@ const QUOTAS: MessageChannel<Uint8Array> = {
   message: bytesCodec,
 }
 
-/** Measures the tenants' data in a service other than `inbox`. */
+/** Measures the tenants' data in a feature other than `inbox`. */
 export interface UsageMeter {
   /** Returns the tenants whose usage has changed since the last call. */
   changes(): Iterable<TenantId>

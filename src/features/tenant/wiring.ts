@@ -25,9 +25,9 @@ import { StateAdmin } from './state-admin.ts'
 import { tenantStateRoutes } from './state-routes.ts'
 import { TenantLister } from './tenant-list.ts'
 
-/** Wires the admin services for tenant settings, states and quotas, and returns their API routes. */
+/** Wires the admin classes for tenant settings, states and quotas, and returns their API routes. */
 export function wireTenants(parts: NodeParts) {
-  const { config, ranges, services, plugins, workers, clock, log } = parts
+  const { config, ranges, dataPlane, plugins, workers, clock, log } = parts
   const { settings, quotas } = plugins
   const { metaRanges: meta, meta: observer, metaSettings: gates } = ranges
   const stored = (entry: string) => storedTenantValues(entry, inForceParts(parts))
@@ -45,16 +45,17 @@ export function wireTenants(parts: NodeParts) {
       }),
     ),
     ...tenantStateRoutes(new StateAdmin(gates, civilClock(clock), log)),
-    quotaRoute(new QuotaAdmin({ nodes: parts.nodeClient, quotas, settings, retain: services.parts.retain }), (tenant) =>
-      countsOf(parts, tenant),
+    quotaRoute(
+      new QuotaAdmin({ nodes: parts.nodeClient, quotas, settings, retain: dataPlane.parts.retain }),
+      (tenant) => countsOf(parts, tenant),
     ),
-    quotaProblemsRoute(() => listFullQuotas({ nodes: parts.nodeClient, queues: services.parts.inbox.queues })),
-    ...limitRoutes(createLimitsAdmin(gates, services)),
+    quotaProblemsRoute(() => listFullQuotas({ nodes: parts.nodeClient, queues: dataPlane.parts.inbox.queues })),
+    ...limitRoutes(createLimitsAdmin(gates, dataPlane)),
   ]
 }
 
-export function wireTenantList({ mqttClient, diagnostics, services }: ServingParts) {
-  return [tenantsRoute(new TenantLister(mqttClient, diagnostics), services.parts.states)]
+export function wireTenantList({ mqttClient, diagnostics, dataPlane }: ServingParts) {
+  return [tenantsRoute(new TenantLister(mqttClient, diagnostics), dataPlane.parts.states)]
 }
 
 /**
@@ -62,11 +63,11 @@ export function wireTenantList({ mqttClient, diagnostics, services }: ServingPar
  * prefix's gate, it waits for the check, for at most `msMax`, so that the node's first client can use the feature.
  */
 export async function startPrefixCheck(
-  { config, cluster, ranges, services, plugins, clock, log, stops }: NodeParts,
+  { config, cluster, ranges, dataPlane, plugins, clock, log, stops }: NodeParts,
   msMax: number,
 ): Promise<void> {
   if (!hasMatchingRole(config.node.roles)) return
-  const { dist, retain } = services.parts
+  const { dist, retain } = dataPlane.parts
   const access = { meta: ranges.metaRanges, local: ranges.meta }
   const check = new PrefixCheck({ ...access, dist, retain: retain.exporter, settings: plugins.settings, clock, log })
   stops.push(async () => check.stop())
@@ -76,7 +77,7 @@ export async function startPrefixCheck(
 
 /** Starts replacing the former defaults after an upgrade. If this start opens their gate, it waits for at most `msMax`. */
 export async function startDefaultLifting(
-  { config, cluster, ranges, services, plugins, clock, log, stops }: NodeParts,
+  { config, cluster, ranges, dataPlane, plugins, clock, log, stops }: NodeParts,
   msMax: number,
 ): Promise<void> {
   if (!config.node.roles.includes('mqtt')) return
@@ -88,7 +89,7 @@ export async function startDefaultLifting(
   const lifting = new DefaultLifting({
     meta: ranges.metaRanges,
     local: ranges.meta,
-    sessions: services.parts.inbox.expiryLifter,
+    sessions: dataPlane.parts.inbox.expiryLifter,
     records: ranges.records,
     settings: plugins.settings,
     // The file may no longer have the block that `flockmq init` wrote.
@@ -103,7 +104,7 @@ export async function startDefaultLifting(
   await lifting.settled(self, msMax)
 }
 
-function createLimitsAdmin(meta: MetaSettings, { parts }: NodeParts['services']): LimitsAdmin {
+function createLimitsAdmin(meta: MetaSettings, { parts }: NodeParts['dataPlane']): LimitsAdmin {
   return new LimitsAdmin(meta, {
     streamsMax: STREAMS_SECTION,
     declaredGroupsMax: GROUP_KIND.section,
@@ -114,17 +115,17 @@ function createLimitsAdmin(meta: MetaSettings, { parts }: NodeParts['services'])
 }
 
 /** Returns a tenant's use of its quotas on definitions, from this node's copy of the cluster metadata. */
-function countsOf({ config, ranges, services, plugins }: NodeParts, tenant: TenantId): CountInfo[] {
+function countsOf({ config, ranges, dataPlane, plugins }: NodeParts, tenant: TenantId): CountInfo[] {
   const { meta, records } = ranges
-  const streams = services.parts.streams.catalog.list(tenant)
+  const streams = dataPlane.parts.streams.catalog.list(tenant)
   const connectors = [...(meta.state.settings.get(CONNECTOR_KIND.section)?.keys() ?? [])]
   const rows = (table: RecordTable): number | null => (records.loaded ? records.count(table, tenant) : null)
   const used: Record<CountedName, number | null> = {
     streams: streams.length,
     partitionsPerStream: streams.reduce((most, { partitions }) => Math.max(most, partitions), 0),
-    declaredGroups: services.parts.groups.list(tenant).length,
+    declaredGroups: dataPlane.parts.groups.list(tenant).length,
     connectors: connectors.filter((key) => key.startsWith(`${tenant}/`)).length,
-    ...services.parts.ruleLists.sizeOf(tenant),
+    ...dataPlane.parts.ruleLists.sizeOf(tenant),
     users: rows('users'),
     roles: rows('roles'),
     tokens: rows('tokens'),

@@ -10,11 +10,11 @@ import { TopicTree } from './tree.ts'
  * Returns the HTTP API routes for browsing topics, which every node offers. On a node that accepts MQTT clients, it
  * also starts the Topics gRPC service.
  */
-export function wireTopics({ cluster, services, mqtt, plugins, clock, random }: NodeParts) {
-  const { router, table, dist, inbox, retain } = services.parts
+export function wireTopics({ cluster, dataPlane, mqtt, plugins, clock, random }: NodeParts) {
+  const { router, table, dist, inbox, retain } = dataPlane.parts
   if (mqtt !== null) {
     const sampler = new MessageSampler(router, clock, random)
-    services.parts.states.onDeleted((tenant) => sampler.forget(tenant))
+    dataPlane.parts.states.onDeleted((tenant) => sampler.forget(tenant))
     cluster.services.serve(TOPICS_SERVICE, topicsServer({ sampler, table, queues: dist.groupQueues, clock }))
   }
   const nodes = cluster.services.client(TOPICS_SERVICE)

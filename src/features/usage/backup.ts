@@ -25,7 +25,7 @@ declare module '../backup/format/records.ts' {
   }
 }
 
-type Service = { usage: UsageReader }
+type Parts = { usage: UsageReader }
 
 /** One read of an export ends after this many tenants and days. */
 const READ_MAX = 256
@@ -48,18 +48,18 @@ const USAGE: RecordType<UsageRecord> = {
   batchMax: 2_000,
 }
 
-export const USAGE_BACKUP: BackupStage<Service> = {
+export const USAGE_BACKUP: BackupStage<Parts> = {
   name: 'usage',
   order: 95,
   types: [USAGE],
   export: {
     code: 13,
     gate: 'tenant-lifecycle',
-    read({ parts, scope, position, add, isFull }, service: Partial<Service>) {
+    read({ parts, scope, position, add, isFull }, feature: Partial<Parts>) {
       if (scope.withUsage === false) return null
-      // A salvage has no running service, and knows no retention.
+      // A salvage has no running feature, and knows no retention.
       const usage =
-        service.usage ?? new UsageReader(parts.records, civilClock(parts.clock), () => USAGE_OPTIONS.retentionDays.max)
+        feature.usage ?? new UsageReader(parts.records, civilClock(parts.clock), () => USAGE_OPTIONS.retentionDays.max)
       let tenant = scope.tenant ?? tenantAfter(usage.records, textOf(position))
       for (let count = 0; tenant !== null; tenant = tenantAfter(usage.records, tenant)) {
         const days = usage.accountDays(tenant, usage.kept)
@@ -78,7 +78,7 @@ export const USAGE_BACKUP: BackupStage<Service> = {
   restore: restoreUsage,
 }
 
-async function restoreUsage({ records, options, report }: RestoreStep, { usage }: Service): Promise<void> {
+async function restoreUsage({ records, options, report }: RestoreStep, { usage }: Parts): Promise<void> {
   const given = ofType(records, 'usage')
   if (given.length > 0) await usage.records.sync()
   const contended = () =>

@@ -13,8 +13,8 @@ import { usageRoutes } from './routes.ts'
 import { StoredBytes } from './stored-bytes.ts'
 import { UsageWriter } from './writer.ts'
 
-/** Keeps each tenant's daily usage. It opens after the services that add to `rangeBytes`. */
-export const usageService = {
+/** Keeps each tenant's daily usage. It opens after the features that add to `rangeBytes`. */
+export const usageFeature = {
   backup: USAGE_BACKUP,
   open(context) {
     const { ranges, scheduler, states, usage: options } = context

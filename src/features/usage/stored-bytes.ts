@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { asBuffer } from '../../base/bytes/binary.ts'
 import type { TenantId } from '../../domain/ids.ts'
 import { within } from '../../kv/engine/bytes.ts'
-import type { RangeDescriptor, ServiceName } from '../../kv/range/coprocessor.ts'
+import type { KeySpaceName, RangeDescriptor } from '../../kv/range/coprocessor.ts'
 import type { RangeBytes } from '../../tenant/usage/range-bytes.ts'
 import { KEYS, type Levels, scan, type Transaction, type UsageTable } from './records.ts'
 
@@ -21,15 +21,15 @@ export type Measure = (tenant: TenantId, stored: Levels['stored']) => Levels['st
 
 /** Measures the ranges that this process leads. Levels are stored by range, so a change of leader writes nothing. */
 export class StoredBytes {
-  readonly #sources: ReadonlyMap<ServiceName, RangeBytes>
-  readonly #led: (keySpace: ServiceName) => readonly RangeDescriptor[]
+  readonly #sources: ReadonlyMap<KeySpaceName, RangeBytes>
+  readonly #led: (keySpace: KeySpaceName) => readonly RangeDescriptor[]
   /** The epochs of the led ranges, by id, for which all differences from the stored levels are in `#changed`. */
   readonly #followed = new Map<string, string>()
   #changed = new Set<TenantId>()
 
   constructor(
-    sources: ReadonlyMap<ServiceName, RangeBytes>,
-    led: (keySpace: ServiceName) => readonly RangeDescriptor[],
+    sources: ReadonlyMap<KeySpaceName, RangeBytes>,
+    led: (keySpace: KeySpaceName) => readonly RangeDescriptor[],
   ) {
     this.#sources = sources
     this.#led = led

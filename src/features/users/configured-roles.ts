@@ -12,7 +12,7 @@ import { FileFollower, type FollowerParts } from '../../kv/files/follower.ts'
 import { digestField, fileRecord, sectionOf } from '../../kv/files/records.ts'
 import type { MetaState, SettingChange } from '../../kv/meta/index.ts'
 import { isDeleting } from '../../kv/meta/tenant-deletions.ts'
-import type { PendingDefinition, ServiceConfiguration } from '../descriptor.ts'
+import type { FeatureConfiguration, PendingDefinition } from '../descriptor.ts'
 import type { RoleAdmin } from './role-admin.ts'
 
 const KIND = 'roles'
@@ -40,7 +40,7 @@ export function declaredRoles(state: MetaState, tenant: string): string[] {
   return keys.filter((key) => declarers(state, key).length > 0).map((key) => nameOf(key).name)
 }
 
-export class ConfiguredRoles implements ServiceConfiguration {
+export class ConfiguredRoles implements FeatureConfiguration {
   readonly #parts: Parts
   readonly #follower: FileFollower
   readonly #unwatch: () => void

@@ -26,7 +26,7 @@ import { SECRETS_MAX, withSecret } from './secrets.ts'
 import type { Tokens } from './tokens.ts'
 import type { ChangeOptions, ImportOptions, UserAdmin } from './user-admin.ts'
 
-export interface UserServices {
+export interface UserDependencies {
   records: RecordReader
   users: UserAdmin
   roles: RoleAdmin
@@ -70,12 +70,17 @@ const FILE_TYPES: Readonly<Record<UserFormat, { type: string; extension: string 
 }
 
 /** The HTTP API routes for users, roles and stored API tokens. */
-export function userRoutes(services: UserServices) {
-  return [...accountRoutes(services), ...bulkRoutes(services), ...roleRoutes(services), ...tokenRoutes(services.tokens)]
+export function userRoutes(dependencies: UserDependencies) {
+  return [
+    ...accountRoutes(dependencies),
+    ...bulkRoutes(dependencies),
+    ...roleRoutes(dependencies),
+    ...tokenRoutes(dependencies.tokens),
+  ]
 }
 
-function accountRoutes(services: UserServices) {
-  const { records, users, roles, settings, accessNotes } = services
+function accountRoutes(dependencies: UserDependencies) {
+  const { records, users, roles, settings, accessNotes } = dependencies
   return [
     route('GET /tenants/{tenant}/users', {
       role: 'read',
@@ -92,7 +97,7 @@ function accountRoutes(services: UserServices) {
       body: schemas.NEW_USER,
       result: schemas.CREATED_USER,
       handle: ({ params, body, ...request }) =>
-        withSecret(body, (input) => users.create(params.tenant, input, changeOf(services, request))),
+        withSecret(body, (input) => users.create(params.tenant, input, changeOf(dependencies, request))),
     }),
     route('GET /tenants/{tenant}/users/{name}', {
       role: 'read',
@@ -109,7 +114,7 @@ function accountRoutes(services: UserServices) {
       result: schemas.CHANGED_USER,
       handle: ({ params, body, ...request }) =>
         withSecret({ ...body, name: params.name }, (input) =>
-          users.update(params.tenant, input, changeOf(services, request)),
+          users.update(params.tenant, input, changeOf(dependencies, request)),
         ),
     }),
     route('DELETE /tenants/{tenant}/users/{name}', {
@@ -150,8 +155,8 @@ function accountRoutes(services: UserServices) {
  * The routes for operations on many users. Their paths are not under `/users`, where they could collide with the path
  * of a user of the same name.
  */
-function bulkRoutes(services: UserServices) {
-  const { users } = services
+function bulkRoutes(dependencies: UserDependencies) {
+  const { users } = dependencies
   const imports = new FairPool({
     capacity: IMPORTS_BYTES_MAX,
     reserve: UPLOAD_BYTES_MAX,
@@ -171,7 +176,7 @@ function bulkRoutes(services: UserServices) {
       result: schemas.IMPORTED_BATCH,
       handle: async (request) => {
         const { params, query, body } = request
-        const result = await users.import(params.tenant, body.users, importOf(services, request))
+        const result = await users.import(params.tenant, body.users, importOf(dependencies, request))
         return query.compare
           ? { ...result, stored: body.users.map((user) => users.compare(params.tenant, user)) }
           : result
@@ -202,7 +207,7 @@ function bulkRoutes(services: UserServices) {
         const { params, query, body: file } = request
         const warnings: string[] = []
         const { readUpload } = await import('./files/upload.ts')
-        const importOptions = importOf(services, request)
+        const importOptions = importOf(dependencies, request)
         const options = {
           ...query,
           count: await users.importCounter(params.tenant, importOptions),
@@ -244,10 +249,10 @@ function bulkRoutes(services: UserServices) {
   ]
 }
 
-function roleRoutes(services: UserServices) {
-  const { roles } = services
+function roleRoutes(dependencies: UserDependencies) {
+  const { roles } = dependencies
   const editable = ({ tenant, name }: { tenant: string; name: string }) => {
-    if (!services.isDeclared({ tenant, name })) return { tenant, name }
+    if (!dependencies.isDeclared({ tenant, name })) return { tenant, name }
     throw new BrokerError(
       'CONFLICT',
       `Role "${name}" is defined in a node's configuration file: change or remove it there, and reload`,
@@ -275,7 +280,8 @@ function roleRoutes(services: UserServices) {
       summary: 'Create a role, or replace its rules, its limits or both. This also affects connected clients.',
       body: object(optional({ rules: schemas.RULES, limits: schemas.NEW_LIMITS })),
       result: schemas.ROLE,
-      handle: ({ params, body, caller }) => roles.set({ ...body, ...editable(params) }, ceilingOf(services, caller)),
+      handle: ({ params, body, caller }) =>
+        roles.set({ ...body, ...editable(params) }, ceilingOf(dependencies, caller)),
     }),
     route('DELETE /tenants/{tenant}/roles/{name}', {
       role: 'admin',
@@ -347,19 +353,19 @@ function pageOf({ prefix, after, limit = PAGE_DEFAULT }: QueryOf<typeof schemas.
   return { prefix, after, limit }
 }
 
-function ceilingOf({ settings, storesCappedLimits }: UserServices, { tenant }: ApiCaller): Ceiling | undefined {
+function ceilingOf({ settings, storesCappedLimits }: UserDependencies, { tenant }: ApiCaller): Ceiling | undefined {
   return tenant === null ? undefined : { settings: settings.of(tenant), isStorable: storesCappedLimits() }
 }
 
 function changeOf(
-  services: UserServices,
+  dependencies: UserDependencies,
   { caller, checkpoint }: Pick<ApiRequest, 'caller' | 'checkpoint'>,
 ): ChangeOptions {
-  return { checkpoint, ceiling: ceilingOf(services, caller) }
+  return { checkpoint, ceiling: ceilingOf(dependencies, caller) }
 }
 
 function importOf(
-  services: UserServices,
+  dependencies: UserDependencies,
   { query, ...request }: ApiRequest<unknown, QueryOf<typeof IMPORT_QUERY>>,
 ): ImportOptions {
   const { onConflict = 'skip', dryRun = false, generate } = query
@@ -368,5 +374,5 @@ function importOf(
     // A client that has left cannot receive secrets, so no more are stored.
     if (generate) request.signal().throwIfAborted()
   }
-  return { onConflict, dryRun, generate, checkpoint, ceiling: ceilingOf(services, request.caller) }
+  return { onConflict, dryRun, generate, checkpoint, ceiling: ceilingOf(dependencies, request.caller) }
 }

@@ -8,7 +8,7 @@ import type { NodeParts, ServingParts } from '../node-parts.ts'
 import { ConfiguredRoles, isDeclaredRole } from './configured-roles.ts'
 import { withFormerDefault } from './default-role.ts'
 import { RoleAdmin } from './role-admin.ts'
-import { type UserServices, userRoutes } from './routes.ts'
+import { type UserDependencies, userRoutes } from './routes.ts'
 import { Tokens } from './tokens.ts'
 import { UserAdmin } from './user-admin.ts'
 import { gatesOfLimits, type LimitsGate } from './user-input.ts'
@@ -24,7 +24,7 @@ export function wireUsers(parts: ServingParts) {
     tokens,
     settings: plugins.settings,
     accessNotes({ tenant, name: user }, clientId, { action, topic }) {
-      const { router, forecast } = parts.services.parts
+      const { router, forecast } = parts.dataPlane.parts
       const { topics } = router
       const ban = bans.match({ clientId, address: '', fingerprint: null, identity: { tenant, user } })
       const inactive = topics.states.refusal(tenant)
@@ -38,7 +38,7 @@ export function wireUsers(parts: ServingParts) {
   })
 }
 
-export function openUsers(parts: NodeParts): Pick<UserServices, 'records' | 'users' | 'roles'> {
+export function openUsers(parts: NodeParts): Pick<UserDependencies, 'records' | 'users' | 'roles'> {
   const { config, cluster, plugins, ranges, log } = parts
   const records = withFormerDefault(ranges.records, ranges.meta)
   const requireLimitsGate = limitsGateOf(parts)

@@ -1,7 +1,7 @@
 import type { MatchMessage } from '../../kv/lease/index.ts'
 import type { RangeDescriptor } from '../../kv/range/coprocessor.ts'
 
-/** The cluster services that a node needs to maintain its leases (time-limited rights to serve sessions). */
+/** The parts of the cluster that a node needs to maintain its leases (time-limited rights to serve sessions). */
 export interface LeasePorts {
   /**
    * Returns all ranges (shards) of the session store that this node knows, possibly with several versions of the same

@@ -1,12 +1,12 @@
 import { isBulk, roleOf } from '../key-spaces.ts'
 import type { ClusterState, RangeView, StoreView } from './contract.ts'
 import { chooseHomes, type HomeView } from './home.ts'
+import { KeySpaceLoads } from './key-space-loads.ts'
 import { type MergeView, mergePairs, peakWrites, votersTowards } from './merge-pairs.ts'
 import { isFullyReported } from './neighbours.ts'
 import { chooseVoters, swapped, type VoterTarget } from './placement.ts'
 import { CopyLimiter, holds, oddAtMost, ReplicaCounts, storesOf } from './replica-counts.ts'
-import { isEnabled, type Rules, type ServiceRules, serviceRules } from './rules.ts'
-import { ServiceLoads } from './service-loads.ts'
+import { isEnabled, type KeySpaceRules, keySpaceRules, type Rules } from './rules.ts'
 import { type SpreadCause, spreadCauses } from './spread-causes.ts'
 
 /** The time that gossip may need to report why a range has changed its leader. */
@@ -50,7 +50,7 @@ export class ClusterView implements MergeView, HomeView {
    * The wait is twice that of a move by load, so no such move is left to try.
    */
   readonly busyRangesRest: boolean
-  readonly loads: ServiceLoads
+  readonly loads: KeySpaceLoads
   readonly #copies: Record<'bulk' | 'other', CopyLimiter>
   /**
    * The planned merges of adjacent ranges. Maps the id of each right-hand range to the left neighbour that will absorb
@@ -64,14 +64,14 @@ export class ClusterView implements MergeView, HomeView {
   /** The planned voters of each range that is placed by load. */
   readonly #copysets = new Map<RangeView, readonly string[]>()
   readonly #evenShares = new Map<string, { peak: number; now: number }>()
-  readonly #services = new Map<string, ServiceRules>()
+  readonly #keySpaces = new Map<string, KeySpaceRules>()
   readonly #supplied: ClusterState['supplied']
   readonly #targets = new Map<string, readonly string[]>()
-  /** The number of live stores, by service. */
+  /** The number of live stores, by key space. */
   readonly #liveCounts = new Map<string, number>()
   readonly #knownCounts = new Map<string, number>()
-  readonly #byService = new Map<string, RangeView[]>()
-  /** The number of planned splits, by service. */
+  readonly #byKeySpace = new Map<string, RangeView[]>()
+  /** The number of planned splits, by key space. */
   readonly #splits = new Map<string, number>()
   /** Empty during an upgrade, or while the meta range is unknown. */
   readonly #homes: ReadonlyMap<string, readonly string[]>
@@ -86,15 +86,15 @@ export class ClusterView implements MergeView, HomeView {
     this.voters = new ReplicaCounts(rules.countsMetaRange ? null : 'cluster')
     this.stores = [...state.stores].sort((a, b) => (a.id < b.id ? -1 : 1))
     this.ranges = [...state.ranges].sort((a, b) => (a.descriptor.id < b.descriptor.id ? -1 : 1))
-    this.loads = new ServiceLoads(this.ranges, rules)
+    this.loads = new KeySpaceLoads(this.ranges, rules)
     const recentMs = Math.min(rules.coolDownMs, ELECTION_CAUSE_MS)
     this.hasNewLeader = this.ranges.some(({ leaderStore, ledForMs }) => leaderStore !== null && ledForMs < recentMs)
     this.weighted = this.ranges.filter((range) => this.weight(range) > 0)
     for (const store of this.stores) this.#stores.set(store.id, store)
     for (const range of this.ranges) {
       const { service } = range.descriptor
-      if (!this.#byService.has(service)) this.#byService.set(service, [])
-      this.#byService.get(service)!.push(range)
+      if (!this.#byKeySpace.has(service)) this.#byKeySpace.set(service, [])
+      this.#byKeySpace.get(service)!.push(range)
       if (range.leaderStore !== null) this.leaders.add(range.leaderStore, service, 1)
     }
     const limiter = () => new CopyLimiter(rules.copiesMax, rules.copiesPerStoreMax)
@@ -106,7 +106,7 @@ export class ClusterView implements MergeView, HomeView {
     }
     const [meta] = this.rangesOf('cluster')
     this.#homes = rules.hasHome && meta !== undefined ? chooseHomes(this, meta) : new Map()
-    this.#spreadCauses = spreadCauses(this, [...this.#byService.keys()])
+    this.#spreadCauses = spreadCauses(this, [...this.#byKeySpace.keys()])
     this.#mergeTargets = mergePairs(this)
     for (const [right, left] of this.#mergeTargets) this.#merging.add(right).add(left.descriptor.id)
     this.#setGoals()
@@ -126,17 +126,17 @@ export class ClusterView implements MergeView, HomeView {
     return this.#stores.get(id)
   }
 
-  rangesOf(service: string): readonly RangeView[] {
-    return this.#byService.get(service) ?? []
+  rangesOf(keySpace: string): readonly RangeView[] {
+    return this.#byKeySpace.get(keySpace) ?? []
   }
 
-  /** Returns the service's home copyset, or no stores if there is none. */
-  homeOf(service: string): readonly string[] {
-    return this.#homes.get(service) ?? []
+  /** Returns the key space's home copyset, or no stores if there is none. */
+  homeOf(keySpace: string): readonly string[] {
+    return this.#homes.get(keySpace) ?? []
   }
 
-  spreadCause(service: string): SpreadCause | undefined {
-    return this.#spreadCauses.get(service)
+  spreadCause(keySpace: string): SpreadCause | undefined {
+    return this.#spreadCauses.get(keySpace)
   }
 
   /** True if the range's voters belong on the home copyset. */
@@ -144,20 +144,20 @@ export class ClusterView implements MergeView, HomeView {
     return this.#homes.has(service) && !this.#spreadCauses.has(service)
   }
 
-  /** True if the range's vacancies go to the home copyset, because no balancer is spreading its service now. */
+  /** True if the range's vacancies go to the home copyset, because no balancer is spreading its key space now. */
   prefersHome(range: RangeView): boolean {
     return this.belongsHome(range) || !(this.spreadsByCount(range) || this.loads.isBusy(range.descriptor.service))
   }
 
-  /** True if the voters of the range's service are spread evenly by their number. */
+  /** True if the voters of the range's key space are spread evenly by their number. */
   spreadsByCount({ descriptor: { service } }: RangeView): boolean {
     return !this.rules.hasHome || this.spreadCause(service)?.byCount === true
   }
 
-  /** True if the load and size of all ranges of the service are known. */
-  isReported(service: string): boolean {
-    if (!this.#reported.has(service)) this.#reported.set(service, isFullyReported(this.rangesOf(service)))
-    return this.#reported.get(service)!
+  /** True if the load and size of all ranges of the key space are known. */
+  isReported(keySpace: string): boolean {
+    if (!this.#reported.has(keySpace)) this.#reported.set(keySpace, isFullyReported(this.rangesOf(keySpace)))
+    return this.#reported.get(keySpace)!
   }
 
   alive(id: string): boolean {
@@ -186,12 +186,12 @@ export class ClusterView implements MergeView, HomeView {
   }
 
   /**
-   * True if the store is alive, but its node is not configured with the role for `service`. Any voters of that
-   * service's ranges must then move off this store.
+   * True if the store is alive, but its node is not configured with the role for `keySpace`. Any voters of that
+   * key space's ranges must then move off this store.
    */
-  misplaced(id: string, service: string): boolean {
+  misplaced(id: string, keySpace: string): boolean {
     const store = this.#stores.get(id)
-    return store?.alive === true && !store.roles.includes(service) && isEnabled(this.rules, 'replica-count')
+    return store?.alive === true && !store.roles.includes(keySpace) && isEnabled(this.rules, 'replica-count')
   }
 
   /** True if the store must lead no range: it is being decommissioned or drained, or its disk is full or stalled. */
@@ -216,19 +216,19 @@ export class ClusterView implements MergeView, HomeView {
     return this.usable(id) && this.#stores.get(id)!.slow !== true
   }
 
-  /** Returns the ids, sorted, of the stores to which the balancer may move voters for the ranges of `service`. */
-  targets(service: string): readonly string[] {
-    let targets = this.#targets.get(service)
+  /** Returns the ids, sorted, of the stores to which the balancer may move voters for the ranges of `keySpace`. */
+  targets(keySpace: string): readonly string[] {
+    let targets = this.#targets.get(keySpace)
     if (targets === undefined) {
-      const able = this.stores.filter(({ id, roles }) => roles.includes(service) && this.preferred(id))
-      this.#targets.set(service, (targets = able.map(({ id }) => id)))
+      const able = this.stores.filter(({ id, roles }) => roles.includes(keySpace) && this.preferred(id))
+      this.#targets.set(keySpace, (targets = able.map(({ id }) => id)))
     }
     return targets
   }
 
-  /** Returns the number of availability zones in which the balancer may place voters for the ranges of `service`. */
-  zonesOf(service: string): number {
-    return new Set(this.targets(service).map((id) => this.zone(id))).size
+  /** Returns the number of availability zones in which the balancer may place voters for the ranges of `keySpace`. */
+  zonesOf(keySpace: string): number {
+    return new Set(this.targets(keySpace).map((id) => this.zone(id))).size
   }
 
   hasRole(id: string, role: string): boolean {
@@ -248,18 +248,18 @@ export class ClusterView implements MergeView, HomeView {
     return this.#stores.get(id)?.zone ?? ''
   }
 
-  service(range: RangeView): ServiceRules {
+  service(range: RangeView): KeySpaceRules {
     return this.#rulesOf(range.descriptor.service)
   }
 
-  #rulesOf(service: string): ServiceRules {
-    let rules = this.#services.get(service)
+  #rulesOf(keySpace: string): KeySpaceRules {
+    let rules = this.#keySpaces.get(keySpace)
     if (rules !== undefined) return rules
-    rules = serviceRules(this.rules, service)
-    const supplied = this.#supplied?.get(service)
+    rules = keySpaceRules(this.rules, keySpace)
+    const supplied = this.#supplied?.get(keySpace)
     if (supplied !== undefined) rules.preSplit = [...rules.preSplit, ...supplied.keys]
     if (supplied?.pending) rules.mergeBytes = 0
-    this.#services.set(service, rules)
+    this.#keySpaces.set(keySpace, rules)
     return rules
   }
 
@@ -276,18 +276,18 @@ export class ClusterView implements MergeView, HomeView {
     return this.targetVoterCount(range.descriptor.service)
   }
 
-  /** Returns {@link voterCount} for any range of `service`, as if the balancer `replica-count` were enabled. */
-  targetVoterCount(service: string): number {
-    const { voters } = this.#rulesOf(service)
+  /** Returns {@link voterCount} for any range of `keySpace`, as if the balancer `replica-count` were enabled. */
+  targetVoterCount(keySpace: string): number {
+    const { voters } = this.#rulesOf(keySpace)
     return Math.max(
-      oddAtMost(Math.min(voters, this.#live(service))),
-      oddAtMost(Math.min(voters, 3, this.#known(service))),
+      oddAtMost(Math.min(voters, this.#live(keySpace))),
+      oddAtMost(Math.min(voters, 3, this.#known(keySpace))),
     )
   }
 
   /**
    * True if the store `id` should hold a replica of the range, as a voter or a learner. In a cluster that is too small
-   * for the configured number of voters, every store that runs the range's service should hold one. For example, a
+   * for the configured number of voters, every store that runs the range's key space should hold one. For example, a
    * two-node cluster has one voter and one learner.
    */
   wanted(range: RangeView, id: string): boolean {
@@ -367,7 +367,7 @@ export class ClusterView implements MergeView, HomeView {
     return [...new Map([...this.#copysets.values()].map((voters) => [voters.toSorted().join(), voters])).values()]
   }
 
-  /** Returns the writes per second of the range's service that each node would apply if they were spread evenly. */
+  /** Returns the writes per second of the range's key space that each node would apply if they were spread evenly. */
   evenShare(range: RangeView): { peak: number; now: number } {
     const { service } = range.descriptor
     let share = this.#evenShares.get(service)
@@ -380,7 +380,7 @@ export class ClusterView implements MergeView, HomeView {
     return share
   }
 
-  /** True if an operator has set `splitLoad` for the range's service. */
+  /** True if an operator has set `splitLoad` for the range's key space. */
   hasSplitLoad({ descriptor: { service } }: RangeView): boolean {
     const { services } = this.rules
     return (services[service]?.splitLoad ?? services[roleOf(service)]?.splitLoad) !== undefined
@@ -441,13 +441,13 @@ export class ClusterView implements MergeView, HomeView {
   }
 
   /**
-   * Reserves one more range for a planned split. Returns false if `service` already has its maximum number of ranges
+   * Reserves one more range for a planned split. Returns false if `keySpace` already has its maximum number of ranges
    * (`rangesMax`).
    */
-  takeRange(service: string): boolean {
-    const splits = this.#splits.get(service) ?? 0
-    if (this.rangesOf(service).length + splits >= serviceRules(this.rules, service).rangesMax) return false
-    this.#splits.set(service, splits + 1)
+  takeRange(keySpace: string): boolean {
+    const splits = this.#splits.get(keySpace) ?? 0
+    if (this.rangesOf(keySpace).length + splits >= keySpaceRules(this.rules, keySpace).rangesMax) return false
+    this.#splits.set(keySpace, splits + 1)
     return true
   }
 
@@ -457,14 +457,14 @@ export class ClusterView implements MergeView, HomeView {
 
   /**
    * True if a voter or leader should move from the store `from` to the store `to`, to even out their counts. The counts
-   * for `service` decide first, then those for all ranges. Each such move lowers the sum of the squared counts, so
+   * for `keySpace` decide first, then those for all ranges. Each such move lowers the sum of the squared counts, so
    * balancing terminates.
    */
-  uneven(replicaCounts: ReplicaCounts, service: string, from: string, to: string): boolean {
-    const byService = replicaCounts.of(from, service) - replicaCounts.of(to, service)
-    if (byService >= this.#slackOf(replicaCounts, service)) return true
-    if (!replicaCounts.counts(service)) return false
-    return byService === 1 && replicaCounts.of(from) - replicaCounts.of(to) >= this.#slackOf(replicaCounts, '')
+  uneven(replicaCounts: ReplicaCounts, keySpace: string, from: string, to: string): boolean {
+    const byKeySpace = replicaCounts.of(from, keySpace) - replicaCounts.of(to, keySpace)
+    if (byKeySpace >= this.#slackOf(replicaCounts, keySpace)) return true
+    if (!replicaCounts.counts(keySpace)) return false
+    return byKeySpace === 1 && replicaCounts.of(from) - replicaCounts.of(to) >= this.#slackOf(replicaCounts, '')
   }
 
   /**
@@ -476,39 +476,39 @@ export class ClusterView implements MergeView, HomeView {
     return from - weight > to + Math.max(weight / 3, (to * this.rules.slackPercent) / 100)
   }
 
-  #slackOf(replicaCounts: ReplicaCounts, service: string): number {
-    const known = this.#slack.get(replicaCounts)?.get(service)
+  #slackOf(replicaCounts: ReplicaCounts, keySpace: string): number {
+    const known = this.#slack.get(replicaCounts)?.get(keySpace)
     if (known !== undefined) return known
-    const live = this.stores.filter(({ id, roles }) => this.usable(id) && (service === '' || roles.includes(service)))
-    const sum = live.reduce((total, { id }) => total + replicaCounts.of(id, service), 0)
+    const live = this.stores.filter(({ id, roles }) => this.usable(id) && (keySpace === '' || roles.includes(keySpace)))
+    const sum = live.reduce((total, { id }) => total + replicaCounts.of(id, keySpace), 0)
     const mean = sum / Math.max(1, live.length)
     const slack = Math.max(2, Math.ceil((mean * this.rules.slackPercent) / 100))
     const all = this.#slack.get(replicaCounts) ?? new Map<string, number>()
-    this.#slack.set(replicaCounts, all.set(service, slack))
+    this.#slack.set(replicaCounts, all.set(keySpace, slack))
     return slack
   }
 
   /**
-   * Returns the number of stores that host the service and are expected to stay in the cluster. A store that has been
+   * Returns the number of stores that host the key space and are expected to stay in the cluster. A store that has been
    * dead only briefly still counts.
    */
-  #live(service: string): number {
-    return this.#storesWhere(this.#liveCounts, service, (store) => this.stays(store.id))
+  #live(keySpace: string): number {
+    return this.#storesWhere(this.#liveCounts, keySpace, (store) => this.stays(store.id))
   }
 
   /**
-   * Returns the number of stores whose node is configured to run `service`. Dead stores are counted, but stores that
+   * Returns the number of stores whose node is configured to run `keySpace`. Dead stores are counted, but stores that
    * are being decommissioned are not.
    */
-  #known(service: string): number {
-    return this.#storesWhere(this.#knownCounts, service, (store) => !this.leaving(store.id))
+  #known(keySpace: string): number {
+    return this.#storesWhere(this.#knownCounts, keySpace, (store) => !this.leaving(store.id))
   }
 
-  #storesWhere(counts: Map<string, number>, service: string, counted: (store: StoreView) => boolean): number {
-    let count = counts.get(service)
+  #storesWhere(counts: Map<string, number>, keySpace: string, counted: (store: StoreView) => boolean): number {
+    let count = counts.get(keySpace)
     if (count === undefined) {
-      count = this.stores.filter((store) => store.roles.includes(service) && counted(store)).length
-      counts.set(service, count)
+      count = this.stores.filter((store) => store.roles.includes(keySpace) && counted(store)).length
+      counts.set(keySpace, count)
     }
     return count
   }

@@ -1,4 +1,4 @@
-import type { Epoch, RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
+import type { Epoch, KeySpaceName, RangeDescriptor } from '../range/coprocessor.ts'
 
 /**
  * The cluster state from which the balancers plan changes to ranges. It may be stale. That is safe, because each plan
@@ -13,11 +13,11 @@ export interface ClusterState {
   stores: readonly StoreView[]
   ranges: readonly RangeView[]
   /**
-   * The services for which `ranges` is incomplete. A range is missing there if none of its replicas is reachable.
+   * The key spaces for which `ranges` is incomplete. A range is missing there if none of its replicas is reachable.
    * Default: none.
    */
-  gaps?: readonly ServiceName[]
-  /** The split keys that the nodes supply, by service. They act like those of the rule `preSplit`. Default: none. */
+  gaps?: readonly KeySpaceName[]
+  /** The split keys that the nodes supply, by key space. They act like those of the rule `preSplit`. Default: none. */
   supplied?: ReadonlyMap<string, SuppliedSplits> | undefined
 }
 
@@ -55,8 +55,8 @@ export interface StoreView {
    */
   slow?: boolean
   /**
-   * The node's roles. `mqtt` means that it accepts clients. Any other role names a storage service, and lets the node
-   * hold voting replicas of that service's ranges.
+   * The node's roles. `mqtt` means that it accepts clients. Any other role names a key space, and lets the node
+   * hold voting replicas of that key space's ranges.
    */
   roles: readonly string[]
   freeBytes: number
@@ -130,7 +130,7 @@ export type Action =
 export interface Proposal {
   balancer: BalancerName
   range: string
-  service: ServiceName
+  service: KeySpaceName
   /** The id of the store that executes the proposed change. It is the store on which the range's leader runs. */
   store: string
   /**

@@ -57,8 +57,8 @@ export function decommissionPlan(state: ClusterState, nowMs: number, rules: Rule
   for (const { descriptor } of unverified) {
     refused.push(`range "${descriptor.id}" has no leader, so it is unknown whether the range still depends on ${store}`)
   }
-  for (const service of gaps) {
-    refused.push(`a range of the ${service} service has no reachable replica, and ${store} may hold one`)
+  for (const keySpace of gaps) {
+    refused.push(`a range of the ${keySpace} service has no reachable replica, and ${store} may hold one`)
   }
   const stuck = [...held, ...unverified].filter((range) => !hasQuorum(cluster, range))
   const needed =

@@ -1,24 +1,24 @@
-import type { ServiceName } from '../range/coprocessor.ts'
+import type { KeySpaceName } from '../range/coprocessor.ts'
 import { ClusterView } from './cluster-view.ts'
 import type { ClusterState } from './contract.ts'
 import { crowding, least } from './placement.ts'
 import type { Rules } from './rules.ts'
 
 /**
- * Chooses the voters of a service's first range, best first: as many as the balancers would give it. Stores that are
- * down are chosen if the count needs them. Returns none if no live store can host the service.
+ * Chooses the voters of a key space's first range, best first: as many as the balancers would give it. Stores that are
+ * down are chosen if the count needs them. Returns none if no live store can host the key space.
  */
-export function firstVoters(state: ClusterState, rules: Rules, service: ServiceName): string[] {
+export function firstVoters(state: ClusterState, rules: Rules, keySpace: KeySpaceName): string[] {
   const view = new ClusterView(state, 0, rules)
-  const pool = view.stores.filter(({ id, roles }) => roles.includes(service) && !view.leaving(id)).map(({ id }) => id)
+  const pool = view.stores.filter(({ id, roles }) => roles.includes(keySpace) && !view.leaving(id)).map(({ id }) => id)
   if (!pool.some((id) => view.alive(id))) return []
   const chosen: string[] = []
-  while (chosen.length < view.targetVoterCount(service)) {
+  while (chosen.length < view.targetVoterCount(keySpace)) {
     const rank = (id: string) => [
       Number(!view.alive(id)),
       Number(!view.stays(id)),
       Number(!view.usable(id)),
-      Number(!view.homeOf(service).includes(id)),
+      Number(!view.homeOf(keySpace).includes(id)),
       Number(!view.preferred(id)),
       crowding(view, [...chosen, id]),
       view.voters.of(id),

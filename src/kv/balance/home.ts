@@ -6,7 +6,7 @@
  */
 
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
-import { KEY_SPACE_NAMES } from '../key-spaces.ts'
+import { LAZY_KEY_SPACE_NAMES } from '../key-spaces.ts'
 import type { RangeView, StoreView } from './contract.ts'
 import { crowding, least, type PlacementView } from './placement.ts'
 import { holds, ReplicaCounts, storesOf } from './replica-counts.ts'
@@ -17,7 +17,7 @@ export interface HomeView extends PlacementView {
   readonly ranges: readonly RangeView[]
   preferred(id: string): boolean
   isSettled(range: RangeView): boolean
-  targetVoterCount(service: string): number
+  targetVoterCount(keySpace: string): number
   freeBytesMin(store: StoreView): number
 }
 
@@ -27,7 +27,7 @@ export interface HomeView extends PlacementView {
  */
 const SPACE_MARGIN = 2
 
-/** Returns the home of each service. Services have different homes only if their roles or voter counts require it. */
+/** Returns the home of each key space. Key spaces have different homes only if their roles or voter counts require it. */
 export function chooseHomes(view: HomeView, meta: RangeView): Map<string, readonly string[]> {
   const votes = new ReplicaCounts()
   for (const range of view.ranges) {
@@ -37,14 +37,14 @@ export function chooseHomes(view: HomeView, meta: RangeView): Map<string, readon
   // An optional move counts once it is committed. A required one counts immediately, so no repair waits for the meta range.
   const anchor = meta.leaderStore === null || view.isSettled(meta) ? storesOf(meta, 'voter') : planned
   const homes = new Map([['cluster', anchor]])
-  for (const service of [...STATEFUL_ROLES, ...KEY_SPACE_NAMES]) {
-    const fits = anchor.length === view.targetVoterCount(service) && anchor.every((id) => view.hasRole(id, service))
+  for (const keySpace of [...STATEFUL_ROLES, ...LAZY_KEY_SPACE_NAMES]) {
+    const fits = anchor.length === view.targetVoterCount(keySpace) && anchor.every((id) => view.hasRole(id, keySpace))
     const closeness = ({ id, zone }: StoreView) => [
       -anchor.filter((other) => view.zone(other) === zone).length,
       -[...homes.values()].filter((home) => home.includes(id)).length,
-      -votes.of(id, service),
+      -votes.of(id, keySpace),
     ]
-    homes.set(service, fits ? anchor : choose(view, service, votes, closeness))
+    homes.set(keySpace, fits ? anchor : choose(view, keySpace, votes, closeness))
   }
   return homes.set('cluster', planned)
 }
@@ -73,19 +73,19 @@ function metaHome(view: HomeView, meta: RangeView, votes: ReplicaCounts): readon
   ])
 }
 
-/** Chooses a service's home: spread over the zones, and otherwise the stores with the lowest `rank`. */
+/** Chooses a key space's home: spread over the zones, and otherwise the stores with the lowest `rank`. */
 function choose(
   view: HomeView,
-  service: string,
+  keySpace: string,
   votes: ReplicaCounts,
   rank: (store: StoreView) => number[],
 ): readonly string[] {
-  const isVoter = (id: string) => votes.of(id, service) > 0
+  const isVoter = (id: string) => votes.of(id, keySpace) > 0
   const pool = view.stores.filter(
-    ({ id }) => view.hasRole(id, service) && view.stays(id) && (isVoter(id) || view.usable(id)),
+    ({ id }) => view.hasRole(id, keySpace) && view.stays(id) && (isVoter(id) || view.usable(id)),
   )
   const chosen: string[] = []
-  while (chosen.length < Math.min(pool.length, view.targetVoterCount(service))) {
+  while (chosen.length < Math.min(pool.length, view.targetVoterCount(keySpace))) {
     const free = pool.filter(({ id }) => !chosen.includes(id))
     const next = least(free, (store) => [
       Number(!isVoter(store.id) && !view.preferred(store.id)),

@@ -10,11 +10,11 @@ export { canonicalRuleText, type RuleText, rulesFrom, textsFrom } from './rule-p
 export {
   checkRules,
   isEnabled,
+  KEY_SPACE_RULES,
+  type KeySpaceRules,
+  keySpaceRules,
   RULE_GATES,
   RULES,
   type Rules,
-  SERVICE_RULES,
-  type ServiceRules,
-  serviceRules,
 } from './rules.ts'
 export { type SplitTolerance, splitTolerance } from './split-tolerance.ts'

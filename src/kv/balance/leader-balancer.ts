@@ -41,7 +41,7 @@ export function slowLeaderStep(view: ClusterView, range: RangeView): Step | null
 
 /**
  * Plans to transfer the leadership of a range without significant write load, so that each store leads a similar number
- * of ranges: first within each service, then across all services.
+ * of ranges: first within each key space, then across all key spaces.
  */
 export function leaderStep(view: ClusterView, range: RangeView): Step | null {
   const leader = range.leaderStore

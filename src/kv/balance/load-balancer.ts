@@ -98,9 +98,9 @@ function saturatedLeader(view: ClusterView, range: RangeView): string | null {
   return `its leader ${leader} is short of CPU (${view.cpuPercent(leader)} % busy), and its followers are not`
 }
 
-/** Returns the writes per second, of all services, that the average store of `service` applies. */
-function meanLoad(view: ClusterView, service: string): number {
-  const stores = view.targets(service)
+/** Returns the writes per second, of all key spaces, that the average store of `keySpace` applies. */
+function meanLoad(view: ClusterView, keySpace: string): number {
+  const stores = view.targets(keySpace)
   return stores.reduce((sum, id) => sum + view.voterLoads.of(id), 0) / Math.max(1, stores.length)
 }
 

@@ -1,16 +1,16 @@
 import { compareBytes, compareStarts } from '../engine/bytes.ts'
 import type { RangeView } from './contract.ts'
+import type { KeySpaceLoads } from './key-space-loads.ts'
 import { rightNeighbours } from './neighbours.ts'
 import { crowding, least, type PlacementView } from './placement.ts'
 import { holds, storesOf } from './replica-counts.ts'
-import { isActive, type ServiceRules } from './rules.ts'
-import type { ServiceLoads } from './service-loads.ts'
+import { isActive, type KeySpaceRules } from './rules.ts'
 
 /** The part of the cluster state that is needed to decide which ranges may merge. */
 export interface MergeView extends PlacementView {
   readonly ranges: readonly RangeView[]
-  readonly loads: ServiceLoads
-  service(range: RangeView): ServiceRules
+  readonly loads: KeySpaceLoads
+  service(range: RangeView): KeySpaceRules
   splitsForRelief(range: RangeView): boolean
   evenShare(range: RangeView): { peak: number; now: number }
   isSettled(range: RangeView): boolean
@@ -41,7 +41,7 @@ export function isMergeable(view: MergeView, left: RangeView, right: RangeView):
   return isSurplus(view, left, right) && queries < splitLoad / 4
 }
 
-/** True if two neighbours have so small a part of their service's writes that one range balances as well as two. */
+/** True if two neighbours have so small a part of their key space's writes that one range balances as well as two. */
 function isSurplus(view: MergeView, left: RangeView, right: RangeView): boolean {
   if (!view.rules.mergesBusyRanges || !view.splitsForRelief(left)) return false
   const { peak, now } = view.evenShare(left)

@@ -3,7 +3,7 @@ import type { RangeView } from './contract.ts'
 /** Maps each range's id to its right-hand neighbour: the range whose start key equals the first range's end key. */
 export function rightNeighbours(ranges: readonly RangeView[]): Map<string, RangeView> {
   const begins = new Map<string, RangeView>()
-  const name = (service: string, key: Uint8Array) => `${service}\0${key.join()}`
+  const name = (keySpace: string, key: Uint8Array) => `${keySpace}\0${key.join()}`
   for (const range of ranges) {
     const { service, start } = range.descriptor
     if (start !== undefined) begins.set(name(service, start), range)
@@ -16,7 +16,7 @@ export function rightNeighbours(ranges: readonly RangeView[]): Map<string, Range
   return result
 }
 
-/** True if one service's ranges cover its key space exactly once, and each has a leader. */
+/** True if the ranges cover their key space exactly once, and each has a leader. */
 export function isFullyReported(ranges: readonly RangeView[]): boolean {
   const rights = rightNeighbours(ranges)
   let range = ranges.find(({ descriptor }) => descriptor.start === undefined)

@@ -102,9 +102,9 @@ function describeSpare(view: ClusterView, ranges: readonly RangeView[], nameOf: 
   return `${why}. A spare node gets data ${[...conditions, conditions.length > 0 ? `or ${last}` : last].join(', ')}`
 }
 
-/** Returns the thresholds at which a service leaves the home copyset. The sessions stand for all services. */
+/** Returns the thresholds at which a key space leaves the home copyset. The sessions stand for all key spaces. */
 function spreadConditions(view: ClusterView, ranges: readonly RangeView[]): string[] {
-  const first = (service: string) => ranges.find(({ descriptor }) => descriptor.service === service)
+  const first = (keySpace: string) => ranges.find(({ descriptor }) => descriptor.service === keySpace)
   const range = first('inbox') ?? first('retain')
   if (range === undefined) return []
   const { rules } = view

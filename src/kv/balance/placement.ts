@@ -9,7 +9,7 @@ export interface PlacementView {
   readonly stores: readonly StoreView[]
   readonly voters: ReplicaCounts
   readonly voterLoads: ReplicaCounts
-  homeOf(service: string): readonly string[]
+  homeOf(keySpace: string): readonly string[]
   belongsHome(range: RangeView): boolean
   prefersHome(range: RangeView): boolean
   weight(range: RangeView): number
@@ -204,7 +204,7 @@ function competingLoad(view: PlacementView, range: RangeView, store: string): nu
 
 /**
  * True if `store` is more loaded than `other`, not counting `range` itself. For a range that is balanced by write load,
- * only the load counts. Otherwise the store with more voters is fuller: first within that service,
+ * only the load counts. Otherwise the store with more voters is fuller: first within that key space,
  * then in total.
  */
 function isFuller(view: PlacementView, range: RangeView, store: string, other: string): boolean {

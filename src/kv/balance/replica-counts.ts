@@ -1,43 +1,43 @@
 import type { RangeView } from './contract.ts'
 
 /**
- * Keeps a running total for each store, both per service and over all services. The balancers use it to count a store's
+ * Keeps a running total for each store, both per key space and over all key spaces. The balancers use it to count a store's
  * voters or leaders, or to add up their load.
  */
 export class ReplicaCounts {
   readonly #all = new Map<string, number>()
-  readonly #byService = new Map<string, Map<string, number>>()
+  readonly #byKeySpace = new Map<string, Map<string, number>>()
   readonly #negligible: string | null
 
-  /** @param negligible a service that is left out of the totals over all services */
+  /** @param negligible a key space that is left out of the totals over all key spaces */
   constructor(negligible: string | null = null) {
     this.#negligible = negligible
   }
 
-  /** True if the service counts towards the totals over all services. */
-  counts(service: string): boolean {
-    return service !== this.#negligible
+  /** True if the key space counts towards the totals over all key spaces. */
+  counts(keySpace: string): boolean {
+    return keySpace !== this.#negligible
   }
 
   /**
-   * Returns the total, such as the number of voters or leaders, that was counted for a store. It covers one service, or
-   * all services if `service` is ''.
+   * Returns the total, such as the number of voters or leaders, that was counted for a store. It covers one key space, or
+   * all key spaces if `keySpace` is ''.
    */
-  of(store: string, service = ''): number {
-    const counts = service === '' ? this.#all : this.#byService.get(service)
+  of(store: string, keySpace = ''): number {
+    const counts = keySpace === '' ? this.#all : this.#byKeySpace.get(keySpace)
     return counts?.get(store) ?? 0
   }
 
-  add(store: string, service: string, by: number): void {
-    let counts = this.#byService.get(service)
-    if (counts === undefined) this.#byService.set(service, (counts = new Map()))
+  add(store: string, keySpace: string, by: number): void {
+    let counts = this.#byKeySpace.get(keySpace)
+    if (counts === undefined) this.#byKeySpace.set(keySpace, (counts = new Map()))
     counts.set(store, (counts.get(store) ?? 0) + by)
-    if (this.counts(service)) this.#all.set(store, (this.#all.get(store) ?? 0) + by)
+    if (this.counts(keySpace)) this.#all.set(store, (this.#all.get(store) ?? 0) + by)
   }
 
-  move(from: string, to: string, service: string, amount = 1): void {
-    this.add(from, service, -amount)
-    this.add(to, service, amount)
+  move(from: string, to: string, keySpace: string, amount = 1): void {
+    this.add(from, keySpace, -amount)
+    this.add(to, keySpace, amount)
   }
 }
 

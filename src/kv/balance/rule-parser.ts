@@ -4,7 +4,15 @@ import { readBoolean } from '../../base/options/option-value.ts'
 import { findAmbiguity, parseQuantity } from '../../base/options/quantity.ts'
 import { CUT_BYTES_MAX } from '../range/boundary.ts'
 import { BALANCERS, type BalancerName } from './contract.ts'
-import { checkRules, isEnabled, RULES, type Rules, SERVICE_RULES, type ServiceRules, serviceRules } from './rules.ts'
+import {
+  checkRules,
+  isEnabled,
+  KEY_SPACE_RULES,
+  type KeySpaceRules,
+  keySpaceRules,
+  RULES,
+  type Rules,
+} from './rules.ts'
 
 /**
  * A balancer rule as operators set it and as it is stored: a name such as `services.inbox.voters`, and its value as
@@ -23,29 +31,29 @@ export type RuleText = readonly [name: string, text: string]
  */
 export function rulesFrom(texts: Iterable<RuleText>): Rules {
   const rules: Rules = { ...RULES, enabled: { ...RULES.enabled }, services: {} }
-  const services: Record<string, Partial<ServiceRules>> = {}
-  for (const [service, own] of Object.entries(RULES.services)) services[service] = { ...own }
+  const keySpaces: Record<string, Partial<KeySpaceRules>> = {}
+  for (const [keySpace, own] of Object.entries(RULES.services)) keySpaces[keySpace] = { ...own }
   const names = new Set<string>()
   for (const [name, text] of texts) {
-    setRule(rules, services, name, text)
+    setRule(rules, keySpaces, name, text)
     names.add(name)
   }
   if (names.has('coolDownMs') && !names.has('loadCoolDownMs')) rules.loadCoolDownMs = rules.coolDownMs
   rules.spreadsWithoutPressure = names.has('spreadLoad')
-  const result = { ...rules, services }
+  const result = { ...rules, services: keySpaces }
   checkRules(result)
   return result
 }
 
 /** Returns all rules, including those of `services`, as texts that {@link rulesFrom} can parse. */
-export function textsFrom(rules: Rules, services: readonly string[]): RuleText[] {
+export function textsFrom(rules: Rules, keySpaces: readonly string[]): RuleText[] {
   const switches = BALANCERS.map((name): RuleText => [`enabled.${name}`, String(isEnabled(rules, name))])
   const numbers = Object.entries(rules).flatMap(([name, value]): RuleText[] =>
     typeof value === 'number' ? [[name, String(value)]] : [],
   )
-  const own = services.flatMap((service) =>
-    Object.entries(serviceRules(rules, service)).map(([rule, value]): RuleText => {
-      return [`services.${service}.${rule}`, textOf(value as ServiceRules[keyof ServiceRules])]
+  const own = keySpaces.flatMap((keySpace) =>
+    Object.entries(keySpaceRules(rules, keySpace)).map(([rule, value]): RuleText => {
+      return [`services.${keySpace}.${rule}`, textOf(value as KeySpaceRules[keyof KeySpaceRules])]
     }),
   )
   return [...switches, ...numbers, ...own]
@@ -72,26 +80,26 @@ function unitOf(name: string): OptionUnit {
   return name.includes('Bytes') ? 'bytes' : 'count'
 }
 
-function textOf(value: ServiceRules[keyof ServiceRules]): string {
+function textOf(value: KeySpaceRules[keyof KeySpaceRules]): string {
   if (typeof value === 'number') return String(value)
   return value.map((item) => (typeof item === 'string' ? item : Buffer.from(item).toString('hex'))).join()
 }
 
-function setRule(rules: Rules, services: Record<string, Partial<ServiceRules>>, name: string, text: string): void {
+function setRule(rules: Rules, keySpaces: Record<string, Partial<KeySpaceRules>>, name: string, text: string): void {
   const [first = '', second = '', third = '', ...rest] = name.split('.')
   if (rest.length > 0) refuse(name, 'does not exist')
   if (first === 'enabled' && BALANCERS.includes(second as BalancerName) && third === '') {
     if (text !== 'true' && text !== 'false') refuse(name, `is "${text}" and must be true or false`)
     rules.enabled[second as BalancerName] = text === 'true'
-  } else if (first === 'services' && /^[a-z]+$/.test(second) && Object.hasOwn(SERVICE_RULES, third)) {
-    const value = serviceValue(name, third as keyof ServiceRules, text)
-    services[second] = { ...services[second], [third]: value }
+  } else if (first === 'services' && /^[a-z]+$/.test(second) && Object.hasOwn(KEY_SPACE_RULES, third)) {
+    const value = keySpaceValue(name, third as keyof KeySpaceRules, text)
+    keySpaces[second] = { ...keySpaces[second], [third]: value }
   } else if (second === '' && Object.hasOwn(RULES, first) && typeof RULES[first as keyof Rules] === 'number') {
     Object.assign(rules, { [first]: numberOf(name, text) })
   } else refuse(name, 'does not exist')
 }
 
-function serviceValue(name: string, rule: keyof ServiceRules, text: string): ServiceRules[keyof ServiceRules] {
+function keySpaceValue(name: string, rule: keyof KeySpaceRules, text: string): KeySpaceRules[keyof KeySpaceRules] {
   const items = text === '' ? [] : text.split(',')
   if (rule === 'learnersOn') return items
   return rule === 'preSplit' ? items.map((item) => keyOf(name, item)) : numberOf(name, text)

@@ -22,17 +22,17 @@ export interface Rules {
    * completes the changes that other balancers began.
    */
   enabled: Partial<Record<BalancerName, boolean>>
-  /** The number of voters of every service that has no rule of its own. With 0, the nodes' configuration decides. */
+  /** The number of voters of every key space that has no rule of its own. With 0, the nodes' configuration decides. */
   voters: number
   /**
-   * The writes per second from which a service other than `dist` counts as busy. Its ranges are then placed by load, and
+   * The writes per second from which a key space other than `dist` counts as busy. Its ranges are then placed by load, and
    * split if a node is short of CPU. 0 disables both.
    */
   spreadLoad: number
-  /** True if an operator has set `spreadLoad`. A busy service is then spread even if no node is short of CPU. */
+  /** True if an operator has set `spreadLoad`. A busy key space is then spread even if no node is short of CPU. */
   spreadsWithoutPressure: boolean
-  /** Per-service overrides of the default rules for replication, splits and merges ({@link SERVICE_RULES}). */
-  services: Readonly<Record<string, Partial<ServiceRules>>>
+  /** Per-service overrides of the default rules for replication, splits and merges ({@link KEY_SPACE_RULES}). */
+  services: Readonly<Record<string, Partial<KeySpaceRules>>>
   /** Time in ms that a store must be dead before its replicas are replaced on other stores. */
   replaceDeadAfterMs: number
   /**
@@ -79,11 +79,11 @@ export interface Rules {
   mergesBusyRanges: boolean
 }
 
-export interface ServiceRules {
+export interface KeySpaceRules {
   /** The desired number of voters per range. The actual number is odd and limited by the number of live stores. */
   voters: number
   /**
-   * A list of node roles, such as `mqtt`. Every node with one of them holds a replica of each of this service's ranges.
+   * A list of node roles, such as `mqtt`. Every node with one of them holds a replica of each of this key space's ranges.
    * The replica is a learner, unless it is already a voter.
    */
   learnersOn: readonly string[]
@@ -94,10 +94,10 @@ export interface ServiceRules {
    * Setting this rule turns off splitting by CPU pressure. The default applies only to a saturated leader.
    */
   splitLoad: number
-  /** Maximum number of ranges of this service, regardless of size and load. 1 disables splitting. */
+  /** Maximum number of ranges of this key space, regardless of size and load. 1 disables splitting. */
   rangesMax: number
   /**
-   * Keys at which the service's key space is always split into separate ranges, regardless of size and load, in
+   * Keys at which the key space is always split into separate ranges, regardless of size and load, in
    * ascending order.
    */
   preSplit: readonly Uint8Array[]
@@ -108,7 +108,7 @@ export interface ServiceRules {
   mergeBytes: number
 }
 
-export const SERVICE_RULES: ServiceRules = {
+export const KEY_SPACE_RULES: KeySpaceRules = {
   voters: 3,
   learnersOn: [],
   splitBytes: 512 * 2 ** 20,
@@ -149,17 +149,17 @@ export function isActive(rules: Rules, name: BalancerName): boolean {
   return isEnabled(rules, name) && !rules.postponed.includes(name)
 }
 
-/** Returns a service's rules. A key space inherits those of its role, except the split keys, which it cannot share. */
-export function serviceRules(rules: Rules, service: string): ServiceRules {
-  const voters = service === 'cluster' ? metaVoters(rules) : rules.voters || SERVICE_RULES.voters
-  return { ...SERVICE_RULES, voters, ...rules.services[roleOf(service)], preSplit: [], ...rules.services[service] }
+/** Returns a key space's rules. A lazy one inherits those of its role, except the split keys, which it cannot share. */
+export function keySpaceRules(rules: Rules, keySpace: string): KeySpaceRules {
+  const voters = keySpace === 'cluster' ? metaVoters(rules) : rules.voters || KEY_SPACE_RULES.voters
+  return { ...KEY_SPACE_RULES, voters, ...rules.services[roleOf(keySpace)], preSplit: [], ...rules.services[keySpace] }
 }
 
 /** Returns the meta range's default number of voters. Unreplicated data does not make the users and settings so too. */
 function metaVoters(rules: Rules): number {
   if (!rules.hasHome) return OLDER_META_VOTERS
-  const counts = STATEFUL_ROLES.map((service) => serviceRules(rules, service).voters)
-  return Math.max(rules.voters || SERVICE_RULES.voters, ...counts)
+  const counts = STATEFUL_ROLES.map((keySpace) => keySpaceRules(rules, keySpace).voters)
+  return Math.max(rules.voters || KEY_SPACE_RULES.voters, ...counts)
 }
 
 /** Throws CONFIG_INVALID, naming the rule, if a value is invalid or two rules would undo each other's work. */
@@ -175,9 +175,9 @@ export function checkRules(rules: Rules): void {
     if (rules[name] < 1) refuse(name, `is ${rules[name]} and must be 1 or more`)
   }
   if (rules.voters !== 0) checkVoters('voters', rules.voters)
-  for (const [service, { voters }] of Object.entries(rules.services)) {
-    if (voters !== undefined) checkVoters(`services.${service}.voters`, voters)
-    checkService(service, serviceRules(rules, service))
+  for (const [keySpace, { voters }] of Object.entries(rules.services)) {
+    if (voters !== undefined) checkVoters(`services.${keySpace}.voters`, voters)
+    checkKeySpace(keySpace, keySpaceRules(rules, keySpace))
   }
 }
 
@@ -185,15 +185,15 @@ function checkVoters(rule: string, voters: number): void {
   if (![1, 3, 5, 7, 9].includes(voters)) refuse(rule, `is ${voters} and must be 1, 3, 5, 7 or 9`)
 }
 
-function checkService(service: string, rules: ServiceRules): void {
+function checkKeySpace(keySpace: string, rules: KeySpaceRules): void {
   const { rangesMax, splitBytes, mergeBytes, preSplit } = rules
-  if (!(rangesMax >= 1)) refuse(`services.${service}.rangesMax`, `is ${rangesMax} and must be 1 or more`)
-  if (!(splitBytes > 0)) refuse(`services.${service}.splitBytes`, `is ${splitBytes} and must be positive`)
-  if (!(rules.splitLoad > 0)) refuse(`services.${service}.splitLoad`, `is ${rules.splitLoad} and must be positive`)
+  if (!(rangesMax >= 1)) refuse(`services.${keySpace}.rangesMax`, `is ${rangesMax} and must be 1 or more`)
+  if (!(splitBytes > 0)) refuse(`services.${keySpace}.splitBytes`, `is ${splitBytes} and must be positive`)
+  if (!(rules.splitLoad > 0)) refuse(`services.${keySpace}.splitLoad`, `is ${rules.splitLoad} and must be positive`)
   if (!(mergeBytes <= splitBytes / 2)) {
-    refuse(`services.${service}.mergeBytes`, `is ${mergeBytes} and must not be above half of splitBytes`)
+    refuse(`services.${keySpace}.mergeBytes`, `is ${mergeBytes} and must not be above half of splitBytes`)
   }
-  if (preSplit.length >= rangesMax) refuse(`services.${service}.preSplit`, `creates more than ${rangesMax} ranges`)
+  if (preSplit.length >= rangesMax) refuse(`services.${keySpace}.preSplit`, `creates more than ${rangesMax} ranges`)
 }
 
 function refuse(rule: string, why: string): never {

@@ -71,8 +71,8 @@ export function zoneStep(view: ClusterView, range: RangeView): Step | null {
 }
 
 /**
- * Plans to move a voter of a cold range whose service has outgrown the home copyset, to even out the stores' numbers of
- * voters: first among ranges of the same service, then in total. No move worsens the spread over zones.
+ * Plans to move a voter of a cold range whose key space has outgrown the home copyset, to even out the stores' numbers of
+ * voters: first among ranges of the same key space, then in total. No move worsens the spread over zones.
  */
 export function spreadStep(view: ClusterView, range: RangeView): Step | null {
   if (!view.spreadsByCount(range) || !view.movesByCount(range)) return null

@@ -1,5 +1,5 @@
 /**
- * Decides which services need more nodes than the home copyset. A service returns only at half of the load or size at
+ * Decides which key spaces need more nodes than the home copyset. A key space returns only at half of the load or size at
  * which it left. No rule depends on where its ranges are, so a move cannot cause its own reversal.
  */
 import type { RangeView, StoreView } from './contract.ts'
@@ -7,7 +7,7 @@ import { reportsDisk } from './home.ts'
 import { type MergeView, peakWrites } from './merge-pairs.ts'
 import { holds } from './replica-counts.ts'
 
-/** Why a service's ranges do not return to the home copyset. */
+/** Why a key space's ranges do not return to the home copyset. */
 export interface SpreadCause {
   cause: 'load' | 'size'
   /** True if its cold ranges are spread by their number. Otherwise they stay where they are. */
@@ -16,47 +16,48 @@ export interface SpreadCause {
 
 interface SpreadView extends MergeView {
   store(id: string): StoreView | undefined
-  rangesOf(service: string): readonly RangeView[]
+  rangesOf(keySpace: string): readonly RangeView[]
 }
 
-/** A service is spread from this multiple of its `splitBytes`. That limits what one replacement node must copy. */
+/** A key space is spread from this multiple of its `splitBytes`. That limits what one replacement node must copy. */
 const SPLIT_SIZES_MAX = 16
 /** It is also spread from this fraction of the disk space that the smallest home store has for ranges. */
 const DISK_FRACTION_MAX = 1 / 4
 const RETURN_FRACTION = 1 / 2
 
-/** Returns those of the services that load or size keeps from their homes. */
-export function spreadCauses(view: SpreadView, services: readonly string[]): Map<string, SpreadCause> {
+/** Returns those of the key spaces that load or size keeps from their homes. */
+export function spreadCauses(view: SpreadView, keySpaces: readonly string[]): Map<string, SpreadCause> {
   const { loads, rules } = view
-  const loaded = services.filter(
-    (service) => loads.covers(service) && sum(view.rangesOf(service), peakWrites) >= rules.spreadLoad * RETURN_FRACTION,
+  const loaded = keySpaces.filter(
+    (keySpace) =>
+      loads.covers(keySpace) && sum(view.rangesOf(keySpace), peakWrites) >= rules.spreadLoad * RETURN_FRACTION,
   )
   // A single busy range costs any copyset the same.
   const warm = loaded
-    .flatMap((service) => view.rangesOf(service))
+    .flatMap((keySpace) => view.rangesOf(keySpace))
     .filter((range) => peakWrites(range) >= loads.coldLoad)
   const causes = new Map<string, SpreadCause>()
-  for (const service of services) {
-    const ranges = view.rangesOf(service)
-    if (service === 'cluster') continue
+  for (const keySpace of keySpaces) {
+    const ranges = view.rangesOf(keySpace)
+    if (keySpace === 'cluster') continue
     // Every node that serves clients holds all routes, wherever their voters are.
-    const size = service === 'dist' ? 0 : sizeRatio(view, ranges, view.homeOf(service))
+    const size = keySpace === 'dist' ? 0 : sizeRatio(view, ranges, view.homeOf(keySpace))
     // Split keys announce a load, so the ranges are spread before it arrives.
     const isPreSplit = view.service(ranges[0]!).preSplit.length > 0
     const requests = isPreSplit ? Number.POSITIVE_INFINITY : requestRatio(view, ranges)
     const ratio = Math.max(size, requests)
-    if (ratio >= RETURN_FRACTION) causes.set(service, { cause: size > requests ? 'size' : 'load', byCount: ratio > 1 })
-    else if (warm.length > 1 && loaded.includes(service)) causes.set(service, { cause: 'load', byCount: false })
+    if (ratio >= RETURN_FRACTION) causes.set(keySpace, { cause: size > requests ? 'size' : 'load', byCount: ratio > 1 })
+    else if (warm.length > 1 && loaded.includes(keySpace)) causes.set(keySpace, { cause: 'load', byCount: false })
   }
   return causes
 }
 
-/** Returns a service's size, divided by the size from which it is spread. */
+/** Returns a key space's size, divided by the size from which it is spread. */
 function sizeRatio(view: SpreadView, ranges: readonly RangeView[], home: readonly string[]): number {
   return sum(ranges, ({ sizeBytes }) => sizeBytes) / Math.max(1, spreadBytes(view, ranges, home))
 }
 
-/** Returns the size from which the service with these ranges is spread. */
+/** Returns the size from which the key space with these ranges is spread. */
 export function spreadBytes(view: SpreadView, ranges: readonly RangeView[], home: readonly string[]): number {
   let bytesMax = SPLIT_SIZES_MAX * view.service(ranges[0]!).splitBytes
   for (const id of home) {
@@ -68,7 +69,7 @@ export function spreadBytes(view: SpreadView, ranges: readonly RangeView[], home
   return bytesMax
 }
 
-/** Returns the peak request rate of a service with several ranges, divided by what one range may have (`splitLoad`). */
+/** Returns the peak request rate of a key space with several ranges, divided by what one range may have (`splitLoad`). */
 function requestRatio(view: SpreadView, ranges: readonly RangeView[]): number {
   if (ranges.length < 2) return 0
   const requests = sum(ranges, (range) => peakWrites(range) + Math.max(range.queryLoad, range.peakQueryLoad ?? 0))

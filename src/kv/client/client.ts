@@ -10,7 +10,7 @@ export const HOLD_MS = 30_000
 export const LINGER_MS = 5
 
 /**
- * Sends a service's commands and queries to the Raft group (range) that stores their key, on any node. It follows
+ * Sends a key space's commands and queries to the Raft group (range) that stores their key, on any node. It follows
  * redirects and splits. The caller gets a response, or a BrokerError after the deadline.
  *
  * The commands of one event loop iteration form one batch per range. Each client numbers its commands to a range
@@ -27,7 +27,7 @@ export interface RangeClient<Command, Response, Query, QueryResult> {
   /** Reads from the range that holds `key`. */
   query(key: Uint8Array, query: Query, options?: QueryOptions): Promise<QueryResult>
   /**
-   * Returns the cached descriptor of the range that contains `key`, which may be stale. For services that scan range by
+   * Returns the cached descriptor of the range that contains `key`, which may be stale. For key spaces that scan range by
    * range.
    */
   locate(key: Uint8Array): RangeDescriptor

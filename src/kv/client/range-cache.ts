@@ -3,7 +3,7 @@ import { compareEpochs } from '../range/boundary.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 
 /**
- * A client's cache of one service's range descriptors. Updates may arrive out of date. Every split or merge increases
+ * A client's cache of one key space's range descriptors. Updates may arrive out of date. Every split or merge increases
  * the version of the ranges involved, so of two overlapping descriptors, the one with the higher version is kept.
  *
  * If a new descriptor covers only part of an old one, the rest of the old one stays cached. A request sent to that old

@@ -5,7 +5,7 @@ import { coalesce } from '../../base/scheduling/coalesce.ts'
 import type { QueueingDelay } from '../../base/scheduling/queueing-delay.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
 import { LOST } from '../range/client-sessions.ts'
-import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
+import type { KeySpaceName, RangeDescriptor } from '../range/coprocessor.ts'
 import type { Run } from '../range/entry.ts'
 import { type Done, HOLD_MS, LINGER_MS, type MutateOptions, type QueryOptions, type RangeClient } from './client.ts'
 import { ProposalOrder } from './core/proposal-order.ts'
@@ -20,7 +20,7 @@ import type { PartialRefusal } from './transport.ts'
 import { type RangeTransport, refusesGrowth } from './transport.ts'
 
 export interface RoutedClientOptions<Command, Response, Query, QueryResult> {
-  service: ServiceName
+  service: KeySpaceName
   transport: RangeTransport<Command, Response, Query, QueryResult>
   /**
    * A globally unique id for this storage client. It prefixes the ids by which ranges detect duplicate commands, so
@@ -64,7 +64,7 @@ export interface ClientLimits extends ProposalStreamLimits, RetryLimits {
   bytesMax: number
 }
 
-export type PendingVisitor = (service: ServiceName, key: Uint8Array, command: unknown) => void
+export type PendingVisitor = (keySpace: KeySpaceName, key: Uint8Array, command: unknown) => void
 
 const MIB = 1024 * 1024
 
@@ -89,7 +89,7 @@ const REFRESH_INTERVAL_MS = 100
 const RESERVE_SHARE = 1 / 16
 
 /**
- * Sends a service's commands to the ranges that hold their keys. Commands are queued per range in a {@link
+ * Sends a key space's commands to the ranges that hold their keys. Commands are queued per range in a {@link
  * ProposalStream}, and sent once per event loop turn. This class owns the timers, retries and I/O, and {@link
  * ProposalOrder} decides which queue holds and sends a command.
  *

@@ -1,6 +1,6 @@
 import { asBuffer } from '../../base/bytes/binary.ts'
 
-/** Returns the tenant of a key. Every service starts its keys with the tenant, followed by the byte 0x00 or 0x01. */
+/** Returns the tenant of a key. Every key space starts its keys with the tenant, followed by the byte 0x00 or 0x01. */
 export function tenantOfKey(key: Uint8Array): string {
   const end = key.findIndex((byte) => byte <= 1)
   return asBuffer(key).toString('latin1', 0, Math.max(0, end))

@@ -19,7 +19,7 @@ export interface RangeTransport<Command, Response, Query, QueryResult> {
    * store.
    */
   readonly here?: string
-  /** Returns all ranges of the service that this node knows. The result may be stale. */
+  /** Returns all ranges of the key space that this node knows. The result may be stale. */
   knownRanges(): readonly RangeDescriptor[]
   /**
    * Returns false if a majority of the range's voters appears to be unreachable. If an implementation omits this

@@ -1,6 +1,6 @@
 import type { HealthReason } from '../../cluster/health.ts'
 import type { ZoneTolerance } from '../../rpc/generated/node.ts'
-import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
+import type { KeySpaceName, RangeDescriptor } from '../range/coprocessor.ts'
 
 /** The health of one cluster node, as the local node sees it. */
 export interface NodeView {
@@ -46,8 +46,8 @@ export interface AvailabilityView {
   /** Returns the name of a node that gossip does not know. */
   nameOf?: ((id: string) => string | null) | undefined
   ranges: readonly RangeState[]
-  /** The services for which this node's list of ranges is incomplete, so that some keys belong to no known range. */
-  gaps: readonly ServiceName[]
+  /** The key spaces for which this node's list of ranges is incomplete, so that some keys belong to no known range. */
+  gaps: readonly KeySpaceName[]
 }
 
 export interface FailureTolerance {
@@ -56,7 +56,7 @@ export interface FailureTolerance {
   /** The ranges that are closest to losing their quorum, at most 10. */
   limitedBy: string[]
   /**
-   * The number of ranges that have no quorum now. If some of a service's keys belong to no known range, that counts as
+   * The number of ranges that have no quorum now. If some of a key space's keys belong to no known range, that counts as
    * one more such range.
    */
   rangesWithoutQuorum: number
@@ -174,17 +174,17 @@ export class Availability {
       const message = `${ranges.length - LISTED_MAX} more ranges are unavailable: \`flockmq ranges\` lists them`
       reasons.push({ part: 'ranges', message })
     }
-    for (const service of this.#view.gaps) {
+    for (const keySpace of this.#view.gaps) {
       const down = this.#down()
       const suffix = down.length === 0 ? '' : ` (down: ${this.#list(down)})`
-      reasons.push({ part: 'ranges', message: `A range of the ${service} service has no reachable replica${suffix}` })
+      reasons.push({ part: 'ranges', message: `A range of the ${keySpace} service has no reachable replica${suffix}` })
     }
     return reasons
   }
 
-  hasQuorum(service: ServiceName): boolean {
-    if (this.#view.gaps.includes(service)) return false
-    return this.#ranges.every(({ descriptor, leaders }) => descriptor.service !== service || leaders.length > 0)
+  hasQuorum(keySpace: KeySpaceName): boolean {
+    if (this.#view.gaps.includes(keySpace)) return false
+    return this.#ranges.every(({ descriptor, leaders }) => descriptor.service !== keySpace || leaders.length > 0)
   }
 
   /** Returns the availability that remains if these nodes are down too. */
@@ -286,13 +286,13 @@ export class Availability {
     return node.up && !node.draining && !node.blocked && (node.servesClients || !this.#self.servesClients)
   }
 
-  /** Counts a service's ranges by whether a majority of their voters is reachable. Unknown ranges count as one. */
-  #quorums(service: ServiceName): { held: number; lost: number } {
+  /** Counts a key space's ranges by whether a majority of their voters is reachable. Unknown ranges count as one. */
+  #quorums(keySpace: KeySpaceName): { held: number; lost: number } {
     const { nodes, gaps } = this.#view
     const side = new Set([...nodes.values()].filter((node) => node.up && !this.#isSilent(node)).map(({ id }) => id))
-    const ranges = this.#ranges.filter(({ descriptor }) => descriptor.service === service)
+    const ranges = this.#ranges.filter(({ descriptor }) => descriptor.service === keySpace)
     const held = ranges.filter(({ descriptor }) => hasMajority(descriptor, side)).length
-    return { held, lost: ranges.length - held + Number(gaps.includes(service)) }
+    return { held, lost: ranges.length - held + Number(gaps.includes(keySpace)) }
   }
 
   /**

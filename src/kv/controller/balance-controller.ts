@@ -15,11 +15,11 @@ import {
   type Rules,
   type StoreView,
 } from '../balance/index.ts'
-import { serviceRules } from '../balance/rules.ts'
-import { withKeySpaces } from '../key-spaces.ts'
+import { keySpaceRules } from '../balance/rules.ts'
+import { withLazyKeySpaces } from '../key-spaces.ts'
 import type { MetaState } from '../meta/index.ts'
 import { compareEpochs } from '../range/boundary.ts'
-import { type RangeDescriptor, SERVICE_NAMES } from '../range/coprocessor.ts'
+import { KEY_SPACE_NAMES, type RangeDescriptor } from '../range/coprocessor.ts'
 import { type RangeStats, weightedLag } from '../store/health/metrics.ts'
 import type { Store } from '../store/store.ts'
 import type { Leaderless } from './catalog.ts'
@@ -246,7 +246,7 @@ export class BalanceController {
       decommissioning: meta().members.get(record.id)?.leaving ?? false,
       draining:
         record.id === underlay.self.id ? this.#draining : hasClockSkew(record.id) || (report?.draining ?? false),
-      roles: withKeySpaces(rolesOf(record)),
+      roles: withLazyKeySpaces(rolesOf(record)),
       // Assume that a store has no free disk space until it has reported its capacity, so that no replicas are placed
       // on it.
       freeBytes: report?.freeBytes ?? 0,
@@ -273,15 +273,16 @@ export class BalanceController {
     const decommissioning = this.#options.meta().members.get(id as NodeId)?.leaving ?? false
     const dead = { id, zone: '', alive: false, deadForMs, decommissioning, draining: false }
     // The node's roles are unknown. Assume that it serves clients, so that it keeps the learners that such a node needs:
-    // it may only be starting later than this one, as workers always do. Assume also that it runs each service of which
+    // it may only be starting later than this one, as workers always do. Assume also that it runs each key space of which
     // it holds any other replica.
-    const isForClients = (service: string) => serviceRules(this.#options.rules(), service).learnersOn.includes('mqtt')
+    const isForClients = (keySpace: string) =>
+      keySpaceRules(this.#options.rules(), keySpace).learnersOn.includes('mqtt')
     const held = ranges.filter(({ service, replicas }) =>
       replicas.some(({ store, role }) => store === id && (role === 'voter' || !isForClients(service))),
     )
     return {
       ...dead,
-      roles: withKeySpaces(['mqtt', ...held.map(({ service }) => service)]),
+      roles: withLazyKeySpaces(['mqtt', ...held.map(({ service }) => service)]),
       freeBytes: 0,
       diskBytes: 0,
       full: false,
@@ -295,7 +296,7 @@ export class BalanceController {
     this.#publishStore()
     const common = [this.#membership(), this.#options.slowStores().join(), this.#actionsEnded, this.#acting.size]
     // Nearly every change of a replica writes to the disk. A leader that loses its quorum steps down without a write.
-    const led = SERVICE_NAMES.reduce((sum, service) => sum + store.led(service).length, 0)
+    const led = KEY_SPACE_NAMES.reduce((sum, keySpace) => sum + store.led(keySpace).length, 0)
     if (this.#reporting.isDue([...common, batches(), led], nowMs)) this.#publishRanges()
     if (this.#planning.isDue([...common, storeReports.version, rules(), suppliedSplits()], nowMs)) this.#act()
     return { periodMs: ROUND_MS }
@@ -330,7 +331,7 @@ export class BalanceController {
 
   #reportOf(range: RangeStats): RangeLeaderReport {
     const { writeLoad, queryLoad } = this.#loads.measure(range, this.#options.clock.monotonic())
-    const { splitBytes } = serviceRules(this.#options.rules(), range.descriptor.service)
+    const { splitBytes } = keySpaceRules(this.#options.rules(), range.descriptor.service)
     const { bytes, middle } = this.#options.sizeOf(range, splitBytes)
     const lag = Object.entries(range.lag).filter((entry): entry is [string, number] => entry[1] !== null)
     return {

@@ -102,7 +102,7 @@ export class MetaBootstrap {
     try {
       if (this.#founds() && this.#options.state().cluster === null) {
         await this.#mutate({ type: 'found', id: clusterId, name: clusterName, founder: host, services })
-        for (const service of services) await this.#mutate({ type: 'created', service, store: host })
+        for (const keySpace of services) await this.#mutate({ type: 'created', service: keySpace, store: host })
       }
       if (this.#founds()) this.#options.founded()
       await this.#options.beforeRegister?.()

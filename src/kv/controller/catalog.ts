@@ -3,18 +3,18 @@ import type { Keys } from '../../cluster/overlay/index.ts'
 import { compareStarts, overlaps, subtract } from '../engine/bytes.ts'
 import type { Bounds } from '../engine/engine.ts'
 import { compareEpochs } from '../range/boundary.ts'
-import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
+import type { KeySpaceName, RangeDescriptor } from '../range/coprocessor.ts'
 import { decodeDescriptor, encodeDescriptor } from '../range/schema.ts'
 
 export interface CatalogOptions {
   keys: Pick<Keys, 'set' | 'delete' | 'entries'>
-  /** Returns the services that have ranges. */
-  services(): readonly ServiceName[]
+  /** Returns the key spaces that have ranges. */
+  keySpaces(): readonly KeySpaceName[]
   /**
-   * Returns the ranges of a service that a live leader advertises by gossip. The same array is returned until one of
+   * Returns the ranges of a key space that a live leader advertises by gossip. The same array is returned until one of
    * them changes.
    */
-  advertised(service: ServiceName): readonly RangeDescriptor[]
+  advertised(keySpace: KeySpaceName): readonly RangeDescriptor[]
   /** The replicas in this node's store. */
   local(): RangeDescriptor[]
   /** The first ranges of new key spaces, which may not have elected a leader yet. Default: none. */
@@ -27,10 +27,10 @@ export interface Leaderless {
   /** The newest known descriptor of each range that has no leader. It may be out of date. */
   ranges: RangeDescriptor[]
   /**
-   * The services (such as `inbox`) that have keys for which no range is known. That happens when all replicas of a
+   * The key spaces (such as `inbox`) that have keys for which no range is known. That happens when all replicas of a
    * range are down.
    */
-  gaps: ServiceName[]
+  gaps: KeySpaceName[]
 }
 
 /** The prefix of the gossip keys that advertise ranges without a leader. Older releases ignore these keys. */
@@ -50,7 +50,7 @@ const ADVERTISED_MAX = 256
  */
 export class RangeCatalog {
   readonly #options: CatalogOptions
-  readonly #services = new Map<ServiceName, Coverage>()
+  readonly #keySpaces = new Map<KeySpaceName, Coverage>()
   /** When each range was first seen without a leader, in monotonic ms. */
   #sinceMs = new Map<string, number>()
   /**
@@ -66,20 +66,20 @@ export class RangeCatalog {
   leaderless(): Leaderless {
     const result: Leaderless = { ranges: [], gaps: [] }
     let replicas: RangeDescriptor[] | null = null
-    for (const service of this.#options.services()) {
-      const coverage = this.#coverage(service)
+    for (const keySpace of this.#options.keySpaces()) {
+      const coverage = this.#coverage(keySpace)
       let { holes } = coverage
       if (holes.length === 0) continue
       replicas ??= [...this.#options.local(), ...this.#reported(), ...(this.#options.starting?.() ?? [])]
       const taken = new Set(coverage.advertised.map(({ id }) => id))
-      const candidates = [...coverage.lastSeen.values(), ...replicas.filter((range) => range.service === service)]
+      const candidates = [...coverage.lastSeen.values(), ...replicas.filter((range) => range.service === keySpace)]
       for (const range of candidates.sort((a, b) => compareEpochs(b, a))) {
         if (taken.has(range.id) || !holes.some((hole) => overlaps(hole, range))) continue
         taken.add(range.id)
         holes = holes.flatMap((hole) => subtract(hole, [range]))
         result.ranges.push(range)
       }
-      if (holes.length > 0) result.gaps.push(service)
+      if (holes.length > 0) result.gaps.push(keySpace)
     }
     return result
   }
@@ -91,11 +91,11 @@ export class RangeCatalog {
   }
 
   /**
-   * Returns true if the only gaps in a service's key space, as seen in gossip, come from recent range splits. Such a
+   * Returns true if the only gaps in a key space, as seen in gossip, come from recent range splits. Such a
    * gap is not a fault: a range that a split created is gossiped only after its first election.
    */
-  isSplitting(service: ServiceName): boolean {
-    const { holes, splitOff } = this.#coverage(service)
+  isSplitting(keySpace: KeySpaceName): boolean {
+    const { holes, splitOff } = this.#coverage(keySpace)
     const nowMs = this.#options.clock.monotonic()
     const recent = splitOff.filter(({ sinceMs }) => nowMs - sinceMs < ELECTION_MS)
     return holes.length > 0 && holes.every((hole) => subtract(hole, recent).length === 0)
@@ -127,9 +127,9 @@ export class RangeCatalog {
     }
   }
 
-  #coverage(service: ServiceName): Coverage {
-    const advertised = this.#options.advertised(service)
-    const before = this.#services.get(service)
+  #coverage(keySpace: KeySpaceName): Coverage {
+    const advertised = this.#options.advertised(keySpace)
+    const before = this.#keySpaces.get(keySpace)
     if (before?.advertised === advertised) return before
     const holes = subtract({}, advertised.toSorted(compareStarts))
     const lastSeen = new Map(holes.length === 0 ? [] : before?.lastSeen)
@@ -143,7 +143,7 @@ export class RangeCatalog {
       lastSeen.set(range.id, range)
     }
     const coverage = { advertised, holes, lastSeen, splitOff }
-    this.#services.set(service, coverage)
+    this.#keySpaces.set(keySpace, coverage)
     return coverage
   }
 

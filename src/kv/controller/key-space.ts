@@ -4,7 +4,7 @@ import { type Clock, sleep } from '../../base/time/clock.ts'
 import { gateClosed } from '../../cluster/feature-gates.ts'
 import { type ClusterState, firstVoters, type Rules } from '../balance/index.ts'
 import type { KeySpace } from '../client/client.ts'
-import { KEY_SPACES, type KeySpaceName } from '../key-spaces.ts'
+import { LAZY_KEY_SPACES, type LazyKeySpaceName } from '../key-spaces.ts'
 import type { MetaObserver, Setting } from '../meta/index.ts'
 import type { RangeDescriptor } from '../range/coprocessor.ts'
 import { initialDescriptors } from '../store/lifecycle/bootstrap.ts'
@@ -40,12 +40,12 @@ const STARTING_MS = 3_000
  * each voter creates its own replica when it sees that record. No later step depends on the node that proposed it.
  */
 export class MetaKeySpace implements KeySpace {
-  readonly #name: KeySpaceName
+  readonly #name: LazyKeySpaceName
   readonly #options: KeySpaceOptions
   #creating: Promise<void> | null = null
   #startingUntilMs = Number.NEGATIVE_INFINITY
 
-  constructor(name: KeySpaceName, options: KeySpaceOptions) {
+  constructor(name: LazyKeySpaceName, options: KeySpaceOptions) {
     this.#name = name
     this.#options = options
     options.local.follow((change) => {
@@ -102,12 +102,12 @@ export class MetaKeySpace implements KeySpace {
   async #create(): Promise<void> {
     const { meta, local, log, clusterState, rules } = this.#options
     const name = this.#name
-    const { gate, role } = KEY_SPACES[name]
+    const { gate, role } = LAZY_KEY_SPACES[name]
     await this.#catchUp()
     if (this.exists) return
     if (!local.state.isOpen(gate)) throw gateClosed(gate, `Cannot store "${name}" data yet`)
     // A node that has just started may not know all members yet, and would choose too few voters. The ranges of the
-    // role's own service name the stores that matter, even those that are down.
+    // role's own key space name the stores that matter, even those that are down.
     const knowsRanges = () => clusterState().gaps?.includes(role) !== true
     if (!(await this.#until(knowsRanges))) throw this.#unavailable(`a range of "${role}" has no reachable replica`)
     const stores = firstVoters(clusterState(), rules(), name)

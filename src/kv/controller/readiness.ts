@@ -10,7 +10,7 @@ import type { MemberRecord, UnderlayMember, UnderlayPort } from '../../cluster/u
 import type { NodeId } from '../../domain/ids.ts'
 import type { Peers } from '../../rpc/index.ts'
 import type { MetaState } from '../meta/index.ts'
-import type { ServiceName } from '../range/coprocessor.ts'
+import type { KeySpaceName } from '../range/coprocessor.ts'
 import type { Store } from '../store/store.ts'
 import { Availability, type FailureTolerance, type NodeView, type RangeState } from './availability.ts'
 import type { RangeCatalog } from './catalog.ts'
@@ -128,12 +128,12 @@ export class Readiness implements MetricSource {
       ...availability.problems(),
     ]
     const living = liveMembers(underlay).map(identityOf)
-    for (const service of STATEFUL_ROLES) {
-      if (living.some(({ roles }) => roles.includes(service))) continue
-      // No live node is configured to run this service. The node that created the cluster may be running it as a
+    for (const keySpace of STATEFUL_ROLES) {
+      if (living.some(({ roles }) => roles.includes(keySpace))) continue
+      // No live node is configured to run this key space. The node that created the cluster may be running it as a
       // stopgap, but that must not make a starting node report that it is ready.
-      const reasons = this.#starting && availability.hasQuorum(service) ? blocking : impairing
-      reasons.push({ part: service, message: `No live node has "${service}" in its node.roles: start one` })
+      const reasons = this.#starting && availability.hasQuorum(keySpace) ? blocking : impairing
+      reasons.push({ part: keySpace, message: `No live node has "${keySpace}" in its node.roles: start one` })
     }
     const otherNodeReason = this.#lasting(
       availability.reasonToUseOtherNode() ?? (refusals.length > 0 ? availability.reasonToUseEqualNode() : null),
@@ -170,8 +170,8 @@ export class Readiness implements MetricSource {
     return this.#availability().isCutOff()
   }
 
-  hasQuorum(service: ServiceName): boolean {
-    return this.#availability().hasQuorum(service)
+  hasQuorum(keySpace: KeySpaceName): boolean {
+    return this.#availability().hasQuorum(keySpace)
   }
 
   /**
@@ -242,7 +242,7 @@ export class Readiness implements MetricSource {
     const others = underlay.members().filter(({ id, state }) => state !== 'left' && !gone.has(id))
     const nodes = [this.#ownView(others), ...others.map((host) => this.#peerView(host))]
     const { ranges: leaderless, gaps: allGaps } = catalog.leaderless()
-    const gaps = allGaps.filter((service) => !catalog.isSplitting(service))
+    const gaps = allGaps.filter((keySpace) => !catalog.isSplitting(keySpace))
     const workers = new Set<string>([underlay.self, ...others].filter(parentOf).map(({ id }) => id))
     const registered = [...members.keys()].filter((id) => !workers.has(id))
     const unled = leaderless.map((descriptor) => ({ descriptor, leader: null, stuck: catalog.isStuck(descriptor.id) }))

@@ -7,7 +7,7 @@ import {
   type RuleText,
   rulesFrom,
 } from '../balance/index.ts'
-import { serviceRules } from '../balance/rules.ts'
+import { keySpaceRules } from '../balance/rules.ts'
 import { roleOf } from '../key-spaces.ts'
 import type { MetaState } from '../meta/index.ts'
 
@@ -16,7 +16,7 @@ import type { MetaState } from '../meta/index.ts'
  */
 export const BALANCER_SECTION = 'balancer'
 
-/** The configured number of voters for each service. */
+/** The configured number of voters for each key space. */
 export interface Replication {
   dist: number
   inbox: number
@@ -53,7 +53,7 @@ export function rulesFromTexts(replication: Replication | null, texts: readonly 
 }
 
 /**
- * Raises each service's voter count to what its ranges have now, unless an operator has set it. This applies while the
+ * Raises each key space's voter count to what its ranges have now, unless an operator has set it. This applies while the
  * configuration of a storage node is unknown. A range in a change is skipped, because it lists its old and new voters.
  */
 export function keepingVoters(
@@ -66,7 +66,7 @@ export function keepingVoters(
     const { service, replicas } = descriptor
     // A range with an even count is replacing a voter.
     const voters = Math.min(9, replicas.filter(({ role }) => role === 'voter').length | 1)
-    if (busy || voters <= serviceRules(kept, service).voters) continue
+    if (busy || voters <= keySpaceRules(kept, service).voters) continue
     const commands = [`services.${service}.voters`, `services.${roleOf(service)}.voters`]
     if (!rules.voters && commands.every((name) => state.setting(BALANCER_SECTION, name) === null))
       kept.services[service] = Object.assign({}, kept.services[service], { voters })
@@ -78,7 +78,7 @@ export function keepingVoters(
 export function configuredTexts(replication: Replication, set: readonly RuleText[]): RuleText[] {
   if (set.some(([name, text]) => name === 'voters' && Number(text) !== 0)) return []
   return Object.entries(replication).map(
-    ([service, voters]): RuleText => [`services.${service}.voters`, String(voters)],
+    ([keySpace, voters]): RuleText => [`services.${keySpace}.voters`, String(voters)],
   )
 }
 

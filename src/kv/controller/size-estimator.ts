@@ -4,7 +4,7 @@ import { type Clock, sleep } from '../../base/time/clock.ts'
 import { compareBytes, compareStarts, keyAfter } from '../engine/bytes.ts'
 import type { Engine } from '../engine/engine.ts'
 import { PERIODIC_SCAN_MS_MAX, rowsOf, ScanTimeout } from '../engine/scan.ts'
-import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
+import type { KeySpaceName, RangeDescriptor } from '../range/coprocessor.ts'
 
 export interface RangeSize {
   bytes: number
@@ -67,8 +67,8 @@ const MARKS_MAX = 1_024
 export class SizeEstimator {
   readonly #engine: Engine
   readonly #clock: Clock
-  readonly #alignSplitKey: (service: ServiceName, key: Uint8Array) => Uint8Array | null
-  readonly #families = new Map<ServiceName, { bytes: number; atMs: number }>()
+  readonly #alignSplitKey: (keySpace: KeySpaceName, key: Uint8Array) => Uint8Array | null
+  readonly #families = new Map<KeySpaceName, { bytes: number; atMs: number }>()
   readonly #measured = new Map<string, RangeSize & { atMs: number; version: number }>()
   /** The size of each range's column family when the range was last measured, or else first scheduled. */
   readonly #baselines = new Map<string, number>()
@@ -81,12 +81,12 @@ export class SizeEstimator {
   readonly #slices: BackgroundTask
 
   /**
-   * @param alignSplitKey returns a nearby key at which the service allows a range split, or null if it has none
+   * @param alignSplitKey returns a nearby key at which the key space allows a range split, or null if it has none
    */
   constructor(
     engine: Engine,
     clock: Clock,
-    alignSplitKey: (service: ServiceName, key: Uint8Array) => Uint8Array | null,
+    alignSplitKey: (keySpace: KeySpaceName, key: Uint8Array) => Uint8Array | null,
   ) {
     this.#engine = engine
     this.#clock = clock
@@ -136,12 +136,12 @@ export class SizeEstimator {
     return size === UNMEASURED ? { bytes: this.#bytesOf(descriptor.service), middle: null } : size
   }
 
-  #bytesOf(service: ServiceName): number {
+  #bytesOf(keySpace: KeySpaceName): number {
     const nowMs = this.#clock.monotonic()
-    const known = this.#families.get(service)
+    const known = this.#families.get(keySpace)
     if (known !== undefined && nowMs - known.atMs < FAMILY_MS) return known.bytes
-    const bytes = this.#engine.bytes(service)
-    this.#families.set(service, { bytes, atMs: nowMs })
+    const bytes = this.#engine.bytes(keySpace)
+    this.#families.set(keySpace, { bytes, atMs: nowMs })
     return bytes
   }
 

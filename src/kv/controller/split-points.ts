@@ -2,16 +2,16 @@ import { BOOLEAN, COPIED_BYTES, restOf, struct } from '../../base/bytes/fields.t
 import type { Keys } from '../../cluster/overlay/index.ts'
 import type { SuppliedSplits } from '../balance/index.ts'
 import { compareBytes } from '../engine/bytes.ts'
-import { SERVICE_NAMES, type ServiceName } from '../range/coprocessor.ts'
+import { KEY_SPACE_NAMES, type KeySpaceName } from '../range/coprocessor.ts'
 import { entryCodec } from '../range/wire.ts'
 
-/** Limits on one node's split keys for one service. They keep the list below the 16 KiB maximum of a gossiped value. */
+/** Limits on one node's split keys for one key space. They keep the list below the 16 KiB maximum of a gossiped value. */
 export const SPLIT_KEYS_MAX = 256
 export const SPLIT_KEYS_BYTES_MAX = 15_000
-/** Maximum split keys of one service from all nodes together. The lowest keys are kept. */
+/** Maximum split keys of one key space from all nodes together. The lowest keys are kept. */
 const UNION_KEYS_MAX = 512
 
-/** The prefix of the gossip keys, which end in the name of the service. */
+/** The prefix of the gossip keys, which end in the name of the key space. */
 const PREFIX = 'splits/'
 
 /**
@@ -20,7 +20,7 @@ const PREFIX = 'splits/'
  */
 export class SplitPoints {
   readonly #keys: Pick<Keys, 'set' | 'entries'>
-  readonly #published = new Map<ServiceName, Uint8Array>()
+  readonly #published = new Map<KeySpaceName, Uint8Array>()
   readonly #unwatch: () => void
   #union: ReadonlyMap<string, SuppliedSplits> | null = null
 
@@ -31,24 +31,24 @@ export class SplitPoints {
     })
   }
 
-  publish(service: ServiceName, splits: SuppliedSplits): void {
+  publish(keySpace: KeySpaceName, splits: SuppliedSplits): void {
     const value = encodeSplits({ ...splits, keys: sortedSet(splits.keys) })
-    const before = this.#published.get(service)
+    const before = this.#published.get(keySpace)
     if (before !== undefined && compareBytes(before, value) === 0) return
-    this.#published.set(service, value)
-    this.#keys.set(PREFIX + service, value)
+    this.#published.set(keySpace, value)
+    this.#keys.set(PREFIX + keySpace, value)
   }
 
-  /** Returns the split keys of all live nodes, by service. */
+  /** Returns the split keys of all live nodes, by key space. */
   union(): ReadonlyMap<string, SuppliedSplits> {
     if (this.#union !== null) return this.#union
     const entries = this.#keys.entries(PREFIX)
     const union = new Map<string, SuppliedSplits>()
-    for (const service of SERVICE_NAMES) {
-      const lists = entries.filter(({ key }) => key === PREFIX + service).map(({ value }) => decodeSplits(value))
+    for (const keySpace of KEY_SPACE_NAMES) {
+      const lists = entries.filter(({ key }) => key === PREFIX + keySpace).map(({ value }) => decodeSplits(value))
       if (lists.length === 0) continue
       const keys = sortedSet(lists.flatMap((list) => list.keys)).slice(0, UNION_KEYS_MAX)
-      union.set(service, { keys, pending: lists.some(({ pending }) => pending) })
+      union.set(keySpace, { keys, pending: lists.some(({ pending }) => pending) })
     }
     this.#union = union
     return union

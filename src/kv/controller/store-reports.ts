@@ -2,7 +2,7 @@ import type { Clock } from '../../base/time/clock.ts'
 import type { Keys } from '../../cluster/overlay/index.ts'
 import type { NodeId } from '../../domain/ids.ts'
 import { compareEpochs } from '../range/boundary.ts'
-import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
+import type { KeySpaceName, RangeDescriptor } from '../range/coprocessor.ts'
 import {
   decodeRangeReport,
   decodeStoreReport,
@@ -73,7 +73,7 @@ export class StoreReports {
    * A cache of the latest gossiped report of each range. Null when a report has changed and the cache must be rebuilt.
    */
   #latest: Map<string, { leader: NodeId; report: RangeLeaderReport }> | null = null
-  readonly #rangesByService = new Map<ServiceName, RangeDescriptor[]>()
+  readonly #rangesByKeySpace = new Map<KeySpaceName, RangeDescriptor[]>()
 
   constructor(keys: Keys, clock: Clock) {
     this.#keys = keys
@@ -81,7 +81,7 @@ export class StoreReports {
     const unwatchRanges = keys.watch(RANGE, () => {
       this.#version++
       this.#latest = null
-      this.#rangesByService.clear()
+      this.#rangesByKeySpace.clear()
       this.#watcher()
     })
     this.#unwatchers = [unwatchRanges, keys.watch(STORE, () => this.#version++)]
@@ -149,14 +149,14 @@ export class StoreReports {
     return this.#keys.entries(STORE).map(({ host }) => host)
   }
 
-  /** Returns all ranges of a service that have a leader. The array stays the same until something changes. */
-  rangesOf(service: ServiceName): readonly RangeDescriptor[] {
-    let known = this.#rangesByService.get(service)
+  /** Returns all ranges of a key space that have a leader. The array stays the same until something changes. */
+  rangesOf(keySpace: KeySpaceName): readonly RangeDescriptor[] {
+    let known = this.#rangesByKeySpace.get(keySpace)
     if (known === undefined) {
       known = [...this.#ranges().values()]
         .map(({ report }) => report.descriptor)
-        .filter((descriptor) => descriptor.service === service)
-      this.#rangesByService.set(service, known)
+        .filter((descriptor) => descriptor.service === keySpace)
+      this.#rangesByKeySpace.set(keySpace, known)
     }
     return known
   }

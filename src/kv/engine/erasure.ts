@@ -1,8 +1,8 @@
-import { isKeySpace, KEY_SPACES, type KeySpaceDeclaration } from '../key-spaces.ts'
+import { isLazyKeySpace, type KeySpaceDeclaration, LAZY_KEY_SPACES } from '../key-spaces.ts'
 import { FAMILIES, type Family, type Span, type Write } from './engine.ts'
 
 const BULK: ReadonlySet<Family> = new Set(
-  FAMILIES.filter((name) => isKeySpace(name) && (KEY_SPACES[name] as KeySpaceDeclaration).rocksdb.bulk),
+  FAMILIES.filter((name) => isLazyKeySpace(name) && (LAZY_KEY_SPACES[name] as KeySpaceDeclaration).rocksdb.bulk),
 )
 const WITHOUT_PAYLOADS: ReadonlySet<Family> = new Set(['dist', 'cluster'])
 

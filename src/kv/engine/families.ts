@@ -1,7 +1,7 @@
-import { KEY_SPACE_NAMES } from '../key-spaces.ts'
+import { LAZY_KEY_SPACE_NAMES } from '../key-spaces.ts'
 
 /** The column families of the storage engine. Do not reorder them: the disk format depends on the positions. */
-export const FAMILIES = ['raft', 'meta', 'dist', 'inbox', 'retain', 'cluster', ...KEY_SPACE_NAMES] as const
+export const FAMILIES = ['raft', 'meta', 'dist', 'inbox', 'retain', 'cluster', ...LAZY_KEY_SPACE_NAMES] as const
 export type Family = (typeof FAMILIES)[number]
 
 /** A key range with an inclusive start and an exclusive end. An undefined bound is unlimited. */

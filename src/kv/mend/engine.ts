@@ -17,7 +17,7 @@ export interface MendPolicy {
 }
 
 /**
- * Hides the damage of a last copy from the store. The first read that meets damage deletes it, stores what the services
+ * Hides the damage of a last copy from the store. The first read that meets damage deletes it, stores what the key spaces
  * can rebuild, and continues. No state machine therefore sees a gap in its records, and no read skips one silently.
  *
  * This is a hot path (bench: `persistent`).

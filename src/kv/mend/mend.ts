@@ -2,7 +2,7 @@ import { equalKeys, FIRST_KEY, overlaps, within } from '../engine/bytes.ts'
 import type { Damage } from '../engine/damage.ts'
 import type { Batch, Bounds, Family, Write } from '../engine/engine.ts'
 import { copiedRows, type Row } from '../engine/scan.ts'
-import type { RangeDescriptor, Reader, ServiceName } from '../range/coprocessor.ts'
+import type { KeySpaceName, RangeDescriptor, Reader } from '../range/coprocessor.ts'
 import { PendingWritesReader } from '../range/pending-writes-reader.ts'
 import { Pass, type PassReport, type PassScope, type Reconciler } from '../range/reconcile.ts'
 import { LATE_KEY } from '../snapshot/index.ts'
@@ -57,7 +57,7 @@ export class Mend {
   }
 
   /** Corrects the records of a key space that depend on the damaged ones. */
-  reconcile(family: ServiceName, reconcile: Reconciler): void {
+  reconcile(family: KeySpaceName, reconcile: Reconciler): void {
     const damage = this.#affected.filter((each) => each.family === family)
     if (damage.length === 0) return
     const corrections: (readonly Write[])[] = []
@@ -81,8 +81,8 @@ export class Mend {
     for (const write of corrections.flat()) this.write(family, write)
   }
 
-  rangesOf(service: ServiceName): RangeDescriptor[] {
-    return this.ranges.filter((range) => range.service === service)
+  rangesOf(keySpace: KeySpaceName): RangeDescriptor[] {
+    return this.ranges.filter((range) => range.service === keySpace)
   }
 
   reader(family: Family): PendingWritesReader {

@@ -2,7 +2,7 @@
 
 import type { NodeId } from '../../domain/ids.ts'
 import { encodeFirstVoters, KEY_SPACES_SECTION } from '../controller/key-space-record.ts'
-import { isKeySpace } from '../key-spaces.ts'
+import { isLazyKeySpace } from '../key-spaces.ts'
 import type { ClusterRecord, MetaChange, Setting } from '../meta/contract.ts'
 import { GATE_HOLD } from '../meta/coprocessor.ts'
 import { GATES, gateValue, readRecord, settingBounds, totalsKey, totalsValue, writeRecord } from '../meta/schema.ts'
@@ -26,7 +26,7 @@ export function restoreMetadata(mend: Mend, { storeId: store, cluster, remembere
     restoreChange(mend, { type: 'cluster', cluster: { ...cluster, founder: store, foundedMs: mend.nowMs } })
   for (const { service } of mend.ranges) {
     const value = encodeFirstVoters([{ store, incarnation: 0 }])
-    if (isKeySpace(service)) restoreSetting(mend, { section: KEY_SPACES_SECTION, name: service, value })
+    if (isLazyKeySpace(service)) restoreSetting(mend, { section: KEY_SPACES_SECTION, name: service, value })
     else restoreChange(mend, { type: 'origin', origin: { service, store, created: true } })
   }
   // Gates whose keys are unknown open again when the node registers.

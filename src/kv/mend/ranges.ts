@@ -3,9 +3,9 @@
 import { subtract } from '../engine/bytes.ts'
 import type { Bounds } from '../engine/engine.ts'
 import { readFirst } from '../engine/scan.ts'
-import { isKeySpace } from '../key-spaces.ts'
+import { isLazyKeySpace } from '../key-spaces.ts'
 import type { Entry as LogEntry } from '../raft/index.ts'
-import { type RangeDescriptor, SERVICE_NAMES, type ServiceName } from '../range/coprocessor.ts'
+import { KEY_SPACE_NAMES, type KeySpaceName, type RangeDescriptor } from '../range/coprocessor.ts'
 import { decodeEntry, type Entry, encodeEntry } from '../range/entry.ts'
 import { FIRST_INDEX } from '../range/range.ts'
 import { under } from '../range/reconcile.ts'
@@ -19,9 +19,9 @@ import {
   descriptorKey,
   encodeApplied,
   encodeDescriptor,
+  keySpacePrefix,
   markKey,
   recordOf,
-  servicePrefix,
   uninitializedKey,
 } from '../range/schema.ts'
 import { recordsPrefix } from '../snapshot/index.ts'
@@ -48,25 +48,25 @@ export interface RangeMendOptions {
   /** The time to use if no applied state is readable. */
   nowMs: number
   /** Returns the descriptors that the running store has in memory. Null while the store is closed. */
-  running: ((service: ServiceName) => readonly RangeDescriptor[]) | null
-  /** For each service that defers its writes, rewrites a batch of commands so that it is safe after a lost batch. */
-  afterLostEntry: Partial<Record<ServiceName, (batch: Uint8Array) => Uint8Array>>
+  running: ((keySpace: KeySpaceName) => readonly RangeDescriptor[]) | null
+  /** For each key space that defers its writes, rewrites a batch of commands so that it is safe after a lost batch. */
+  afterLostEntry: Partial<Record<KeySpaceName, (batch: Uint8Array) => Uint8Array>>
 }
 
 /** Mends the column families `meta` and `raft`, and sets the ranges and the time of `mend`. */
 export function mendRanges(mend: Mend, options: RangeMendOptions): void {
-  for (const service of SERVICE_NAMES) {
-    for (const range of options.running?.(service) ?? []) {
-      mend.restore('meta', descriptorKey(service, range.id), encodeDescriptor(range))
+  for (const keySpace of KEY_SPACE_NAMES) {
+    for (const range of options.running?.(keySpace) ?? []) {
+      mend.restore('meta', descriptorKey(keySpace, range.id), encodeDescriptor(range))
     }
     const ids = new Set<string>()
-    for (const { key, value } of mend.rows('meta', under(servicePrefix(service)))) {
-      const { range, kind } = recordOf(key, service)
+    for (const { key, value } of mend.rows('meta', under(keySpacePrefix(keySpace)))) {
+      const { range, kind } = recordOf(key, keySpace)
       ids.add(range)
       if (kind === 'd') mend.ranges.push(decodeDescriptor(value))
       if (kind === 'a') mend.nowMs = Math.max(mend.nowMs, decodeApplied(value).nowMs)
     }
-    if (mend.lost('meta', under(servicePrefix(service))).length > 0) rebuildDescriptors(mend, service, ids, options)
+    if (mend.lost('meta', under(keySpacePrefix(keySpace))).length > 0) rebuildDescriptors(mend, keySpace, ids, options)
   }
   mend.nowMs ||= Math.floor(options.nowMs)
   for (const range of mend.ranges) {
@@ -80,17 +80,17 @@ export function mendRanges(mend: Mend, options: RangeMendOptions): void {
 }
 
 /** Gives each span of keys that no range covers to a range whose descriptor is lost. */
-function rebuildDescriptors(mend: Mend, service: ServiceName, ids: Set<string>, { storeId }: RangeMendOptions): void {
-  for (const { key } of mend.rows('raft', under(Buffer.from(`${service}-`)))) ids.add(rangeOfKey(key))
-  if (!isKeySpace(service) || readFirst(mend.reader(service).cursor(), () => true)) ids.add(`${service}-1`)
+function rebuildDescriptors(mend: Mend, keySpace: KeySpaceName, ids: Set<string>, { storeId }: RangeMendOptions): void {
+  for (const { key } of mend.rows('raft', under(Buffer.from(`${keySpace}-`)))) ids.add(rangeOfKey(key))
+  if (!isLazyKeySpace(keySpace) || readFirst(mend.reader(keySpace).cursor(), () => true)) ids.add(`${keySpace}-1`)
   const isRemoved = (id: string) => mend.reader('raft').get(tombstoneKey(id)) && !mend.reader('raft').get(stateKey(id))
   const lost = [...ids].filter(
     (id) =>
-      mend.mayHaveLost('meta', descriptorKey(service, id)) &&
+      mend.mayHaveLost('meta', descriptorKey(keySpace, id)) &&
       !isRemoved(id) &&
-      !mend.reader('meta').get(uninitializedKey(service, id)),
+      !mend.reader('meta').get(uninitializedKey(keySpace, id)),
   )
-  const others = mend.rangesOf(service)
+  const others = mend.rangesOf(keySpace)
   const gaps = subtract({}, others)
   for (const [at, id] of lost.entries()) {
     const log = logOf(mend, id)
@@ -98,26 +98,26 @@ function rebuildDescriptors(mend: Mend, service: ServiceName, ids: Set<string>, 
     const later = Math.max(...others.map(({ epoch }) => epoch.version), 0) + lastIndexOf(mend, id, log) + 1
     if (lost.length > 1) {
       // It is unknown which keys each of these ranges had, so their logs cannot be applied.
-      mend.clear('meta', under(recordsPrefix(service, id)))
+      mend.clear('meta', under(recordsPrefix(keySpace, id)))
       mend.clear('raft', under(logPrefix(id)))
     }
     const gap = gaps[at]
     if (gap === undefined) continue
     // Unapplied entries are rejected unless they have the range's version.
-    const index = mend.read('meta', appliedKey(service, id), decodeApplied)?.index ?? 0
+    const index = mend.read('meta', appliedKey(keySpace, id), decodeApplied)?.index ?? 0
     const next = lost.length > 1 ? undefined : log.find((entry) => entry.index > index && entry.type === 'command')
-    const replica = mend.read('meta', configKey(service, id), decodeConfig)?.config.voters[0] ?? 1
+    const replica = mend.read('meta', configKey(keySpace, id), decodeConfig)?.config.voters[0] ?? 1
     const epoch = { version: next === undefined ? later : contentOf(next).epochVersion, confVersion: later }
     const range: RangeDescriptor = {
       id,
-      service,
+      service: keySpace,
       epoch,
       ...gap,
       replicas: [{ store: storeId, replica, role: 'voter' }],
     }
-    mend.set('meta', descriptorKey(service, id), encodeDescriptor(range))
+    mend.set('meta', descriptorKey(keySpace, id), encodeDescriptor(range))
     mend.ranges.push(range)
-    if (lost.length > 1) mend.recheck(service, gap)
+    if (lost.length > 1) mend.recheck(keySpace, gap)
   }
 }
 
@@ -192,8 +192,8 @@ function dropLearners(mend: Mend, range: RangeDescriptor, storeId: string): void
   mend.set('meta', configKey(service, id), encodeConfig(configOf(replicas), next))
 }
 
-function hasLostMarks(mend: Mend, service: ServiceName, id: string): boolean {
-  return mend.lost('meta', under(markKey(service, id, ''))).length > 0
+function hasLostMarks(mend: Mend, keySpace: KeySpaceName, id: string): boolean {
+  return mend.lost('meta', under(markKey(keySpace, id, ''))).length > 0
 }
 
 function entryBounds(id: string): Bounds {

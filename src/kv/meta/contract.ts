@@ -10,12 +10,12 @@ export interface ClusterRecord {
   foundedMs: number
 }
 
-/** Records which node may create a service's first range, so that two nodes never both create it. */
+/** Records which node may create a key space's first range, so that two nodes never both create it. */
 export interface Origin {
   service: string
   store: NodeId
   /**
-   * True once the first range of the service has been created. From then on it must never be created a second time,
+   * True once the first range of the key space has been created. From then on it must never be created a second time,
    * even if the store that created it has lost its data.
    */
   created: boolean
@@ -94,7 +94,7 @@ export type MetaCommand =
   /** Records the identity of a new cluster. This is the first command that any cluster applies. */
   | { type: 'found'; id: string; name: string; founder: NodeId; services: readonly string[] }
   /**
-   * Elects the node (`store`) that creates a service's first range, so that only one node does. Fails if the current
+   * Elects the node (`store`) that creates a key space's first range, so that only one node does. Fails if the current
    * choice is not `expected`, or if the range already exists.
    */
   | { type: 'assign'; service: string; store: NodeId; expected: NodeId | null }

@@ -77,7 +77,7 @@ const PAGE_BYTES_MAX = 1 << 20
  * - The metadata's revision counts the log entries that changed something. A setting's version is the revision that
  *   wrote it, so versions are never reused, even after a removal.
  *
- * The service and its column family are named `cluster`, because the family name `meta` is taken by each range's own
+ * The key space and its column family are named `cluster`, because the family name `meta` is taken by each range's own
  * bookkeeping.
  */
 export const metaCoprocessor: MetaCoprocessor = {
@@ -193,12 +193,13 @@ class Entry {
     }
     const cluster = { id, name, founder, foundedMs: this.#context.nowMs }
     this.#put({ type: 'cluster', cluster })
-    for (const service of services) this.#put({ type: 'origin', origin: { service, store: founder, created: false } })
+    for (const keySpace of services)
+      this.#put({ type: 'origin', origin: { service: keySpace, store: founder, created: false } })
     return null
   }
 
   /**
-   * Records which node may create the first range of a service. It uses compare-and-set, so that two nodes can never
+   * Records which node may create the first range of a key space. It uses compare-and-set, so that two nodes can never
    * both get that permission.
    */
   #assign({ service, store, expected }: MetaCommand & { type: 'assign' }): MetaResponse | null {

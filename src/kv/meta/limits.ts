@@ -5,9 +5,9 @@ import type { MetaCommand } from './contract.ts'
 
 /** Limits on the cluster metadata. They are low because every node keeps all of it in memory. */
 export const META_LIMITS = {
-  /** Maximum UTF-8 length of a node id or of the name of a service, feature, section or setting. */
+  /** Maximum UTF-8 length of a node id or of the name of a key space, feature, section or setting. */
   nameBytesMax: 512,
-  /** The size within which a service should keep its values. */
+  /** The size within which a feature should keep its values. */
   valueBytesMax: 64 * 1024,
   /**
    * A larger value is refused, because no backup could restore it. This is above `valueBytesMax`, which earlier releases

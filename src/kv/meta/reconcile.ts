@@ -17,7 +17,7 @@ import { countChange, totalsOf } from './setting-limits.ts'
 /**
  * Reconciles the cluster's metadata. Every record must decode, no version may exceed its revision, and the counts must
  * match the records.
- * @param verifySetting throws if the service that owns a setting cannot read its value
+ * @param verifySetting throws if the feature that owns a setting cannot read its value
  */
 export function reconcileMeta(pass: Pass, verifySetting?: (setting: Setting) => void): void {
   const found = { revision: 0, settings: 0, bytes: 0 }

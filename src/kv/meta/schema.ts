@@ -9,7 +9,7 @@ import type { ClusterRecord, MetaChange, MetaMember, Origin, RemovedNode, Settin
  * The storage layout of the cluster metadata. Each line shows a key, then what the record describes and its fields.
  *
  *     0x01                    -> the cluster: id | name | founder | foundedMs
- *     0x02 service            -> who may create the service's first range: store | created u8
+ *     0x02 keySpace           -> who may create the key space's first range: store | created u8
  *     0x03 section 0x00 name  -> a setting: setting's version varint | value
  *     0x04 gate               -> an enabled feature gate: no fields
  *     0x05 node id            -> a member: incarnation varint | flags u8 | feature count varint | features
@@ -40,8 +40,8 @@ export const totalsKey = Buffer.from([TOTALS])
 export const recordsStart = Buffer.from([CLUSTER])
 export const recordsEnd = Buffer.from([TOTALS])
 
-export function originKey(service: string): Uint8Array {
-  return named(ORIGIN, service)
+export function originKey(keySpace: string): Uint8Array {
+  return named(ORIGIN, keySpace)
 }
 
 export function settingKey(section: string, name: string): Uint8Array {

@@ -27,7 +27,7 @@ export interface ApplyResult<Response, Effect> {
    */
   descriptor: RangeDescriptor
   /**
-   * The log entry's writes to the service's data. They are stored atomically with `metaWrites`, which update the
+   * The log entry's writes to the key space's data. They are stored atomically with `metaWrites`, which update the
    * range's own metadata.
    */
   writes: readonly Write[]
@@ -37,13 +37,13 @@ export interface ApplyResult<Response, Effect> {
   /** True if the writes may wait long for a batch: see `Coprocessor.lazyResults`. */
   lazy: boolean
   /**
-   * The side effects of applying the log entry. The service that owns the range is notified of them once the entry's
+   * The side effects of applying the log entry. The key space that owns the range is notified of them once the entry's
    * writes are readable.
    */
   effects: readonly Effect[]
   /**
    * A log entry combines batches of commands from several clients, and this holds one result per batch, in order. The
-   * results are sent to the clients only after the entry's side effects have been passed to the service.
+   * results are sent to the clients only after the entry's side effects have been passed to the key space.
    */
   runs: RunResult<Response>[]
   /** Why a log entry that splits or merges ranges was rejected; null if it took effect. */

@@ -18,7 +18,7 @@ export function cutAt(key: Uint8Array): Uint8Array {
 }
 
 /**
- * The service that owns a range may restrict the keys at which the range can be split. Returns the allowed key nearest
+ * The key space that owns a range may restrict the keys at which the range can be split. Returns the allowed key nearest
  * to `key`, or null if there is none.
  */
 export function cutFor(

@@ -1,26 +1,27 @@
 import type { Bounds, Cursor, CursorBounds, Scan, Write } from '../engine/engine.ts'
-import { KEY_SPACE_NAMES } from '../key-spaces.ts'
+import { LAZY_KEY_SPACE_NAMES } from '../key-spaces.ts'
 
 /**
- * The services that store data in ranges, each in its own column family. The service `cluster` stores the cluster
+ * The key spaces. Each is divided into ranges, and has its own column family. `cluster` stores the cluster
  * metadata, in the range named `meta`. Do not reorder this list: the wire format depends on the positions.
  */
-export const SERVICE_NAMES = ['dist', 'inbox', 'retain', 'cluster', ...KEY_SPACE_NAMES] as const
-export type ServiceName = (typeof SERVICE_NAMES)[number]
+export const KEY_SPACE_NAMES = ['dist', 'inbox', 'retain', 'cluster', ...LAZY_KEY_SPACE_NAMES] as const
+/** Descriptors, wire formats, the HTTP API, balancer rules and metric labels hold this name in a field named `service`. */
+export type KeySpaceName = (typeof KEY_SPACE_NAMES)[number]
 
 /**
- * A service's deterministic state machine. It runs on every replica for every committed entry.
+ * A key space's deterministic state machine. It runs on every replica for every committed entry.
  *
  * It must read only through `reader` and change state only through the writes it returns. Commands are validated before
  * they are proposed, because an exception in {@link mutate} halts the range. One entry carries a batch of commands, and
  * the responses are returned in the same order.
  */
 export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
-  readonly service: ServiceName
-  /** Version of this service's state machine logic. Every Raft log entry records it. */
+  readonly service: KeySpaceName
+  /** Version of this key space's state machine logic. Every Raft log entry records it. */
   readonly version: number
   /**
-   * True if the service's learners are read caches. They are then sent only committed entries, apply those on arrival,
+   * True if the key space's learners are read caches. They are then sent only committed entries, apply those on arrival,
    * and persist them a few times a second.
    */
   readonly lazyLearners?: boolean
@@ -75,7 +76,7 @@ export interface Coprocessor<Command, Response, Query, QueryResult, Effect> {
    */
   due(reader: Reader, nowMs: number, limit: number, boundary: Bounds): Command[]
   /**
-   * Returns the writes that update the service's own metadata when this range absorbs its right neighbour `right`.
+   * Returns the writes that update the key space's own metadata when this range absorbs its right neighbour `right`.
    * `boundary` is the key span after the merge. Must be deterministic.
    */
   merge?(reader: Reader, boundary: Bounds, right: Bounds): Write[]
@@ -131,7 +132,7 @@ export interface Mutation<Response, Effect> {
   /** The state machine's response to each command of the log entry, in order. */
   responses: Response[]
   /**
-   * The changes to report to the service's in-memory state ({@link RangeObserver}) once the Raft log entry is applied.
+   * The changes to report to the key space's in-memory state ({@link RangeObserver}) once the Raft log entry is applied.
    */
   effects: Effect[]
   /**
@@ -142,7 +143,7 @@ export interface Mutation<Response, Effect> {
 }
 
 /**
- * Notifies a service of changes to its replicas on this node, so that it can update in-memory state such as the
+ * Notifies a key space of changes to its replicas on this node, so that it can update in-memory state such as the
  * subscription trie. It is called for each Raft log entry in order, after the writes are readable and before the client
  * gets its response. Unlike the state machine, it may have side effects.
  */
@@ -192,7 +193,7 @@ export interface ReplicaDescriptor {
 
 export interface RangeDescriptor {
   id: string
-  service: ServiceName
+  service: KeySpaceName
   epoch: Epoch
   /** The first key of the range (inclusive). Undefined means no lower bound. */
   start?: Uint8Array | undefined

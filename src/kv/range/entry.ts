@@ -19,7 +19,7 @@ export type MergeCommitEntry = Extract<AdminEntry, { type: 'merge-commit' }>
 export type MergeEntry = Exclude<AdminEntry, SplitEntry>
 
 interface EntryHead {
-  /** The version of the service's state machine logic (its coprocessor) with which this log entry must be applied. */
+  /** The version of the key space's state machine logic (its coprocessor) with which this log entry must be applied. */
   logic: number
   /** Timestamp in ms since 1970: the later of the leader's clock and the previous entry's timestamp. */
   nowMs: number

@@ -11,7 +11,7 @@ import {
   U8,
   VARINT,
 } from '../../base/bytes/fields.ts'
-import type { RangeDescriptor, ReplicaDescriptor, ServiceName } from './coprocessor.ts'
+import type { KeySpaceName, RangeDescriptor, ReplicaDescriptor } from './coprocessor.ts'
 import type { Interval, Intervals } from './intervals.ts'
 import { createEntryReader, createEntryWriter, entryCodec, numberedKey } from './wire.ts'
 
@@ -19,55 +19,55 @@ import { createEntryReader, createEntryWriter, entryCodec, numberedKey } from '.
  * Key layout of a range's metadata, in the column family `meta`. A stream is the sequence of numbered commands from one
  * client. Its records let the range recognize a retried command and repeat the original response.
  *
- *     service 0x00 rangeId 0x00 'd'                            -> descriptor
- *     service 0x00 rangeId 0x00 'a'                            -> applied state
- *     service 0x00 rangeId 0x00 'c'                            -> Raft configuration, once it has changed
- *     service 0x00 rangeId 0x00 'n'                            -> uninitialized replica (replaces the other records)
- *     service 0x00 rangeId 0x00 'i'                            -> marker: a snapshot is being installed
- *     service 0x00 rangeId 0x00 'm'                            -> merge state, during a merge
- *     service 0x00 rangeId 0x00 's' stream                     -> the stream's mark (highest applied sequence number)
- *     service 0x00 rangeId 0x00 'w' stream 0x00 first u64 BE   -> cached responses, from sequence number `first`
+ *     keySpace 0x00 rangeId 0x00 'd'                            -> descriptor
+ *     keySpace 0x00 rangeId 0x00 'a'                            -> applied state
+ *     keySpace 0x00 rangeId 0x00 'c'                            -> Raft configuration, once it has changed
+ *     keySpace 0x00 rangeId 0x00 'n'                            -> uninitialized replica (replaces the other records)
+ *     keySpace 0x00 rangeId 0x00 'i'                            -> marker: a snapshot is being installed
+ *     keySpace 0x00 rangeId 0x00 'm'                            -> merge state, during a merge
+ *     keySpace 0x00 rangeId 0x00 's' stream                     -> the stream's mark (highest applied sequence number)
+ *     keySpace 0x00 rangeId 0x00 'w' stream 0x00 first u64 BE   -> cached responses, from sequence number `first`
  *
- * Service names, range ids and stream ids contain no zero byte.
+ * Key space names, range ids and stream ids contain no zero byte.
  */
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
-export function servicePrefix(service: string): Uint8Array {
-  return encoder.encode(`${service}\0`)
+export function keySpacePrefix(keySpace: string): Uint8Array {
+  return encoder.encode(`${keySpace}\0`)
 }
 
-export function descriptorKey(service: string, range: string): Uint8Array {
-  return encoder.encode(`${service}\0${range}\0d`)
+export function descriptorKey(keySpace: string, range: string): Uint8Array {
+  return encoder.encode(`${keySpace}\0${range}\0d`)
 }
 
-export function appliedKey(service: string, range: string): Uint8Array {
-  return encoder.encode(`${service}\0${range}\0a`)
+export function appliedKey(keySpace: string, range: string): Uint8Array {
+  return encoder.encode(`${keySpace}\0${range}\0a`)
 }
 
-export function configKey(service: string, range: string): Uint8Array {
-  return encoder.encode(`${service}\0${range}\0c`)
+export function configKey(keySpace: string, range: string): Uint8Array {
+  return encoder.encode(`${keySpace}\0${range}\0c`)
 }
 
-export function mergeKey(service: string, range: string): Uint8Array {
-  return encoder.encode(`${service}\0${range}\0m`)
+export function mergeKey(keySpace: string, range: string): Uint8Array {
+  return encoder.encode(`${keySpace}\0${range}\0m`)
 }
 
-export function uninitializedKey(service: string, range: string): Uint8Array {
-  return encoder.encode(`${service}\0${range}\0n`)
+export function uninitializedKey(keySpace: string, range: string): Uint8Array {
+  return encoder.encode(`${keySpace}\0${range}\0n`)
 }
 
-export function markKey(service: string, range: string, stream: string): Uint8Array {
-  return encoder.encode(`${service}\0${range}\0s${stream}`)
+export function markKey(keySpace: string, range: string, stream: string): Uint8Array {
+  return encoder.encode(`${keySpace}\0${range}\0s${stream}`)
 }
 
-export function answersKey(service: string, range: string, stream: string, first: number): Uint8Array {
-  return numberedKey(Buffer.from(`${service}\0${range}\0w${stream}\0`), first)
+export function answersKey(keySpace: string, range: string, stream: string, first: number): Uint8Array {
+  return numberedKey(Buffer.from(`${keySpace}\0${range}\0w${stream}\0`), first)
 }
 
 /** Parses a key of the range metadata column family (`meta`) into its range id, record kind and remaining bytes. */
-export function recordOf(key: Uint8Array, service: string): { range: string; kind: string; rest: Uint8Array } {
-  const from = service.length + 1
+export function recordOf(key: Uint8Array, keySpace: string): { range: string; kind: string; rest: Uint8Array } {
+  const from = keySpace.length + 1
   const cut = key.indexOf(0, from)
   return {
     range: decoder.decode(key.subarray(from, cut)),
@@ -168,7 +168,7 @@ const REPLICA = struct<ReplicaDescriptor>({
 export const { encode: encodeDescriptor, decode: decodeDescriptor } = entryCodec(
   struct<RangeDescriptor>({
     id: STRICT_TEXT,
-    service: STRICT_TEXT as Field<ServiceName>,
+    service: STRICT_TEXT as Field<KeySpaceName>,
     epoch: struct({ version: VARINT, confVersion: VARINT }),
     start: BOUND,
     end: BOUND,

@@ -2,10 +2,10 @@ import type { BinaryReader, BinaryWriter } from '../../base/bytes/binary.ts'
 import type { CommandBatch, QueryRequest } from '../client/transport.ts'
 import { createFrameReader, createFrameWriter } from '../raft/frame-bytes.ts'
 import { LOST, type ResponseCodec } from '../range/client-sessions.ts'
-import { SERVICE_NAMES, type ServiceName } from '../range/coprocessor.ts'
+import { KEY_SPACE_NAMES, type KeySpaceName } from '../range/coprocessor.ts'
 import { type Interval, NO_INTERVALS } from '../range/intervals.ts'
 
-/** Serializes one service's commands, queries and responses. */
+/** Serializes one key space's commands, queries and responses. */
 export interface CallCodec<Command> {
   encode(commands: readonly Command[]): Uint8Array
   decode(bytes: Uint8Array): Command[]
@@ -22,15 +22,15 @@ const STREAM_BYTES_MAX = 1_024
 const KEYS_MAX = 65_536
 
 /**
- * Reads the header of a request from another node, and returns the name of the service that it is addressed to. The
- * caller decodes the rest with that service's codec.
+ * Reads the header of a request from another node, and returns the name of the key space that it is addressed to. The
+ * caller decodes the rest with that key space's codec.
  */
-export function serviceOf(cursor: BinaryReader): ServiceName {
+export function keySpaceOf(cursor: BinaryReader): KeySpaceName {
   const version = cursor.u8()
   if (version !== VERSION) throw cursor.malformed(`unsupported version ${version}`)
-  const service = SERVICE_NAMES[cursor.u8()]
-  if (service === undefined) throw cursor.malformed('unknown service')
-  return service
+  const keySpace = KEY_SPACE_NAMES[cursor.u8()]
+  if (keySpace === undefined) throw cursor.malformed('unknown service')
+  return keySpace
 }
 
 /** A buffer that is reused to encode command batches, because they can be large. */
@@ -42,12 +42,12 @@ const batchBytes = createFrameWriter()
  * @param receipt the id for an early acknowledgement when a quorum has received the batch; 0 if none is wanted
  */
 export function encodeBatch<Command>(
-  service: ServiceName,
+  keySpace: KeySpaceName,
   batch: CommandBatch<Command>,
   codec: CallCodec<Command>,
   receipt: number,
 ): Uint8Array {
-  const bytes = begin(service, batch, batchBytes)
+  const bytes = begin(keySpace, batch, batchBytes)
   bytes.varint(receipt)
   const { stream, previous, first, count, answered, apart = NO_INTERVALS } = batch.run
   bytes.text(stream)
@@ -93,11 +93,11 @@ export function decodeBatch<Command>(
 }
 
 export function encodeRequest<Query>(
-  service: ServiceName,
+  keySpace: KeySpaceName,
   request: QueryRequest<Query>,
   values: ResponseCodec,
 ): Uint8Array {
-  const bytes = begin(service, request)
+  const bytes = begin(keySpace, request)
   bytes.bytes(request.key)
   bytes.u8(request.linearizable ? 1 : 0)
   bytes.bytes(values.encode([request.query]))
@@ -141,13 +141,13 @@ export function decodeResponses<Response>(frame: Uint8Array, values: ResponseCod
 }
 
 function begin(
-  service: ServiceName,
+  keySpace: KeySpaceName,
   call: { range: string; epochVersion: number },
   bytes = createFrameWriter(),
 ): BinaryWriter {
   bytes.clear()
   bytes.u8(VERSION)
-  bytes.u8(SERVICE_NAMES.indexOf(service))
+  bytes.u8(KEY_SPACE_NAMES.indexOf(keySpace))
   bytes.text(call.range)
   bytes.varint(call.epochVersion)
   return bytes

@@ -15,7 +15,7 @@ import {
 } from '../../base/bytes/fields.ts'
 import { createFrameReader, createFrameWriter } from '../raft/frame-bytes.ts'
 import { FrameWriter, readFrame } from '../raft/index.ts'
-import { type RangeDescriptor, SERVICE_NAMES } from '../range/coprocessor.ts'
+import { KEY_SPACE_NAMES, type RangeDescriptor } from '../range/coprocessor.ts'
 import { COPIED_DESCRIPTOR } from '../range/schema.ts'
 import { decodeSnapshotMessage, encodeSnapshotMessage } from '../snapshot/index.ts'
 import type { ScrubPacket } from '../store/scrub/contract.ts'
@@ -93,14 +93,14 @@ const PACKETS = variants<Exclude<Packet, ScrubPacket | { type: 'raft' }>>({
   gone: { range: NAME, replica: POSITIVE },
   snapshot: {
     write(writer, { service, toSender, message }) {
-      writer.u8((SERVICE_NAMES.indexOf(service) << 1) | (toSender ? 1 : 0))
+      writer.u8((KEY_SPACE_NAMES.indexOf(service) << 1) | (toSender ? 1 : 0))
       writer.bytes(encodeSnapshotMessage(message, snapshot))
     },
     read(reader) {
       const bits = reader.u8()
-      const service = SERVICE_NAMES[bits >> 1]
-      if (service === undefined) throw reader.malformed(`unknown service ${bits >> 1}`)
-      return { service, toSender: (bits & 1) === 1, message: decodeSnapshotMessage(reader.bytes()) }
+      const keySpace = KEY_SPACE_NAMES[bits >> 1]
+      if (keySpace === undefined) throw reader.malformed(`unknown service ${bits >> 1}`)
+      return { service: keySpace, toSender: (bits & 1) === 1, message: decodeSnapshotMessage(reader.bytes()) }
     },
   },
   merged: { range: NAME, into: NAME, version: POSITIVE },

@@ -5,7 +5,7 @@ import { HOLD_MS } from '../client/client.ts'
 import type { BatchCallback, CommandBatch, QueryCallback, QueryRequest, RangeTransport } from '../client/transport.ts'
 import { createFrameReader } from '../raft/frame-bytes.ts'
 import type { ResponseCodec } from '../range/client-sessions.ts'
-import type { RangeDescriptor, ServiceName } from '../range/coprocessor.ts'
+import type { KeySpaceName, RangeDescriptor } from '../range/coprocessor.ts'
 import { BYTES } from './bytes-codec.ts'
 import {
   type CallCodec,
@@ -15,7 +15,7 @@ import {
   encodeBatch,
   encodeRequest,
   encodeResponses,
-  serviceOf,
+  keySpaceOf,
 } from './call-codec.ts'
 import { MemoryAcks } from './memory-acks.ts'
 
@@ -42,7 +42,7 @@ const QUERY: RequestChannel<Uint8Array, Uint8Array> = {
 /** Returns why a batch or query for a local replica is refused, or null. `from` may be this node. */
 type Refusal = (
   from: NodeId,
-  service: ServiceName,
+  keySpace: KeySpaceName,
   request: { keys: readonly Uint8Array[]; commands?: readonly unknown[] },
 ) => BrokerError | null
 
@@ -61,7 +61,7 @@ export class RangeCalls {
   readonly #peers: Peers
   readonly #refusal: Refusal
   readonly #defer: (callback: () => void) => void
-  readonly #served = new Map<ServiceName, Served>()
+  readonly #served = new Map<KeySpaceName, Served>()
   readonly #receipts: MemoryAcks
   /** The callbacks that abort pending RPC calls, by the id of the destination store. */
   readonly #waiting = new Map<string, Set<() => void>>()
@@ -80,30 +80,30 @@ export class RangeCalls {
   }
 
   /**
-   * Registers a service and returns a transport to all its replicas: local ones by direct call, remote ones by RPC.
+   * Registers a key space and returns a transport to all its replicas: local ones by direct call, remote ones by RPC.
    *
    * @param knownRanges returns all ranges known to this node; it may be stale
    */
   join<Command, Response, Query, QueryResult>(
-    service: ServiceName,
+    keySpace: KeySpaceName,
     local: RangeTransport<Command, Response, Query, QueryResult>,
     codec: CallCodec<Command>,
     knownRanges: () => readonly RangeDescriptor[],
   ): RangeTransport<Command, Response, Query, QueryResult> {
-    this.#served.set(service, { transport: local as AnyTransport, codec: codec as CallCodec<unknown> })
+    this.#served.set(keySpace, { transport: local as AnyTransport, codec: codec as CallCodec<unknown> })
     const isHere = (store: string) => store === this.#peers.node || store === ''
     return {
       here: this.#peers.node,
       propose: (store, batch, answer) => {
-        if (!isHere(store)) return this.#sendBatch(service, store, batch, codec, answer)
-        const refusal = this.#refusal(this.#peers.node, service, batch)
+        if (!isHere(store)) return this.#sendBatch(keySpace, store, batch, codec, answer)
+        const refusal = this.#refusal(this.#peers.node, keySpace, batch)
         if (refusal === null) local.propose(store, batch, answer)
         else this.#defer(() => answer(refusal, []))
       },
       query: (store, request, answer) => {
-        if (!isHere(store)) return this.#sendQuery(service, store, request, codec.values, answer)
+        if (!isHere(store)) return this.#sendQuery(keySpace, store, request, codec.values, answer)
         // The other reads only locate sessions, and one of them may serve several tenants.
-        const refusal = request.linearizable ? this.#refusal(this.#peers.node, service, { keys: [request.key] }) : null
+        const refusal = request.linearizable ? this.#refusal(this.#peers.node, keySpace, { keys: [request.key] }) : null
         if (refusal === null) local.query(store, request, answer)
         else this.#defer(() => answer(refusal, null))
       },
@@ -116,14 +116,14 @@ export class RangeCalls {
   }
 
   #sendBatch<Command, Response>(
-    service: ServiceName,
+    keySpace: KeySpaceName,
     store: string,
     batch: CommandBatch<Command>,
     codec: CallCodec<Command>,
     answer: BatchCallback<Response>,
   ): void {
     const receipt = batch.early ? this.#receipts.expect(batch.run.stream, () => answer(null, null)) : 0
-    const frame = encodeBatch(service, batch, codec, receipt)
+    const frame = encodeBatch(keySpace, batch, codec, receipt)
     const decode = (bytes: Uint8Array) => decodeResponses<Response>(bytes, codec.values)
     this.#call(store, PROPOSE, frame, decode, (error, responses) => {
       if (receipt > 0) this.#receipts.forget(receipt)
@@ -132,13 +132,13 @@ export class RangeCalls {
   }
 
   #sendQuery<Query, QueryResult>(
-    service: ServiceName,
+    keySpace: KeySpaceName,
     store: string,
     request: QueryRequest<Query>,
     values: ResponseCodec,
     answer: QueryCallback<QueryResult>,
   ): void {
-    const frame = encodeRequest(service, request, values)
+    const frame = encodeRequest(keySpace, request, values)
     this.#call(store, QUERY, frame, (bytes) => values.decode(bytes)[0] as QueryResult, answer)
   }
 
@@ -194,10 +194,10 @@ export class RangeCalls {
 
   #propose(frame: Uint8Array, call: IncomingCall<Uint8Array>): void {
     const cursor = createFrameReader(frame, 'a batch of commands')
-    const service = serviceOf(cursor)
-    const { transport, codec } = this.#of(service)
+    const keySpace = keySpaceOf(cursor)
+    const { transport, codec } = this.#of(keySpace)
     const batch = decodeBatch(cursor, codec)
-    const refusal = this.#refusal(call.from, service, batch)
+    const refusal = this.#refusal(call.from, keySpace, batch)
     if (refusal !== null) throw refusal
     transport.propose(this.#peers.node, batch, (error, responses) => {
       if (error !== null) call.fail(error)
@@ -208,10 +208,10 @@ export class RangeCalls {
 
   #query(frame: Uint8Array, call: IncomingCall<Uint8Array>): void {
     const cursor = createFrameReader(frame, 'a range query')
-    const service = serviceOf(cursor)
-    const { transport, codec } = this.#of(service)
+    const keySpace = keySpaceOf(cursor)
+    const { transport, codec } = this.#of(keySpace)
     const request = decodeRequest(cursor, codec.values)
-    const refusal = this.#refusal(call.from, service, { keys: [request.key] })
+    const refusal = this.#refusal(call.from, keySpace, { keys: [request.key] })
     if (refusal !== null) throw refusal
     transport.query(this.#peers.node, request, (error, answer) => {
       if (error !== null) call.fail(error)
@@ -219,10 +219,10 @@ export class RangeCalls {
     })
   }
 
-  #of(service: ServiceName): Served {
-    const served = this.#served.get(service)
+  #of(keySpace: KeySpaceName): Served {
+    const served = this.#served.get(keySpace)
     if (served !== undefined) return served
-    throw new BrokerError('RANGE_NOT_FOUND', `This node stores no "${service}" data`)
+    throw new BrokerError('RANGE_NOT_FOUND', `This node stores no "${keySpace}" data`)
   }
 
   /** Runs a request handler, turning any exception into an error response. */

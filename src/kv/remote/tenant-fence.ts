@@ -11,7 +11,7 @@ import {
   noticeOf,
   tenantsOfCommand,
 } from '../meta/tenant-deletions.ts'
-import type { ServiceName } from '../range/coprocessor.ts'
+import type { KeySpaceName } from '../range/coprocessor.ts'
 
 /** The fences in a voter's copy of the cluster metadata, by the names of their notices. */
 export interface FenceReport {
@@ -24,8 +24,8 @@ const REPORTED_FENCES_MAX = 4_096
 const FENCED = 'The tenant was deleted while this node was unreachable'
 
 /** Returns the tenants that a request to a range concerns. A query has no `command`. */
-export function tenantsOfRequest(service: ServiceName, key: Uint8Array, command: unknown): string[] {
-  if (service !== 'cluster') return [tenantOfKey(key)]
+export function tenantsOfRequest(keySpace: KeySpaceName, key: Uint8Array, command: unknown): string[] {
+  if (keySpace !== 'cluster') return [tenantOfKey(key)]
   return command === undefined ? [] : tenantsOfCommand(command as MetaCommand)
 }
 
@@ -51,12 +51,14 @@ export class TenantFences {
   /** Returns the refusal of the fenced requests in a batch, or null if it has none. */
   refusal(
     from: string,
-    service: ServiceName,
+    keySpace: KeySpaceName,
     { keys, commands }: { keys: readonly Uint8Array[]; commands?: readonly unknown[] },
   ): BrokerError | null {
     if (!this.#isBehind && !hasNotices(this.#meta.state, from)) return null
     const isFenced = (tenant: string): boolean => this.has(from, tenant)
-    const refused = keys.flatMap((key, at) => (tenantsOfRequest(service, key, commands?.[at]).some(isFenced) ? at : []))
+    const refused = keys.flatMap((key, at) =>
+      tenantsOfRequest(keySpace, key, commands?.[at]).some(isFenced) ? at : [],
+    )
     if (refused.length === 0) return null
     const hint: PartialRefusal = { refused }
     return new BrokerError('NOT_AUTHORIZED', FENCED, { hint })

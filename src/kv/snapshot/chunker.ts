@@ -9,7 +9,7 @@ import type { SnapshotLimits } from './contract.ts'
  */
 export interface Pair {
   /**
-   * The kind of a snapshot's key-value pair. `data` is service data, stored in the service's column family. `record` is
+   * The kind of a snapshot's key-value pair. `data` is the key space's data, stored in its column family. `record` is
    * range metadata, stored in the column family `meta`.
    */
   of: 'data' | 'record'

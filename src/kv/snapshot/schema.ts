@@ -24,7 +24,7 @@ import type { FamilyWrite } from './contract.ts'
  * It is written together with the install's first deletions, and removed in the batch that completes the install. Its
  * key and value, in the column family `meta`, are:
  *
- *     service 0x00 rangeId 0x00 'i'   -> replica id, the snapshot's log position, incomplete key spans
+ *     keySpace 0x00 rangeId 0x00 'i'   -> replica id, the snapshot's log position, incomplete key spans
  */
 const FORMAT = 1
 const MARKER_KIND = 'i'
@@ -57,24 +57,24 @@ const MARKER = struct({
 })
 const RECORD = whole(versioned(FORMAT, (format, reader) => reader.malformed(`unsupported format ${format}`), MARKER))
 
-export function recordsPrefix(service: string, range: string): Uint8Array {
-  return encoder.encode(`${service}\0${range}\0`)
+export function recordsPrefix(keySpace: string, range: string): Uint8Array {
+  return encoder.encode(`${keySpace}\0${range}\0`)
 }
 
-export function markerKey(service: string, range: string): Uint8Array {
-  return encoder.encode(`${service}\0${range}\0${MARKER_KIND}`)
+export function markerKey(keySpace: string, range: string): Uint8Array {
+  return encoder.encode(`${keySpace}\0${range}\0${MARKER_KIND}`)
 }
 
 /**
  * True for the metadata records that mark a range's data as complete. When a snapshot is installed, these records must
  * be written last.
  */
-export function isLast(key: Uint8Array, service: string): boolean {
-  return LAST_KINDS.includes(recordOf(key, service).kind)
+export function isLast(key: Uint8Array, keySpace: string): boolean {
+  return LAST_KINDS.includes(recordOf(key, keySpace).kind)
 }
 
-export function isMarker(key: Uint8Array, service: string): boolean {
-  return recordOf(key, service).kind === MARKER_KIND
+export function isMarker(key: Uint8Array, keySpace: string): boolean {
+  return recordOf(key, keySpace).kind === MARKER_KIND
 }
 
 export function encodeMarker(marker: Marker): Uint8Array {
@@ -88,8 +88,8 @@ export function decodeMarker(value: Uint8Array): Marker {
 }
 
 /** Returns the stored record that marks a snapshot install as unfinished, or null if there is none. */
-export function findMarker(engine: Engine, service: string, range: string): Marker | null {
-  const value = engine.get('meta', markerKey(service, range))
+export function findMarker(engine: Engine, keySpace: string, range: string): Marker | null {
+  const value = engine.get('meta', markerKey(keySpace, range))
   return value === undefined ? null : decodeMarker(value)
 }
 

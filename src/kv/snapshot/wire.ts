@@ -13,7 +13,7 @@ import {
 } from '../../base/bytes/fields.ts'
 import { createFrameReader, createFrameWriter } from '../raft/frame-bytes.ts'
 import { readSnapshot, writeSnapshot } from '../raft/wire.ts'
-import { SERVICE_NAMES } from '../range/coprocessor.ts'
+import { KEY_SPACE_NAMES } from '../range/coprocessor.ts'
 import { DESCRIPTOR } from '../range/schema.ts'
 import type { Checksum, SnapshotEnd, SnapshotMessage, SnapshotOffer } from './contract.ts'
 
@@ -23,7 +23,7 @@ import type { Checksum, SnapshotEnd, SnapshotMessage, SnapshotOffer } from './co
  */
 const VERSION = 1
 const KINDS = { offer: 1, chunk: 2, end: 3, credit: 4, done: 5, cancel: 6 } as const
-const SERVICES: readonly string[] = SERVICE_NAMES
+const KEY_SPACES: readonly string[] = KEY_SPACE_NAMES
 const LAST_RECORDS_MAX = 16
 const REASON_BYTES_MAX = 1024
 
@@ -34,7 +34,7 @@ const MESSAGES = variants<SnapshotMessage, 'stream'>({
     term: VARINT,
     snapshot: { write: writeSnapshot, read: readSnapshot },
     descriptor: checked(DESCRIPTOR, ({ id, service }, reader) => {
-      if (!SERVICES.includes(service)) throw reader.malformed(`"${service}" is not a service`)
+      if (!KEY_SPACES.includes(service)) throw reader.malformed(`"${service}" is not a service`)
       if (id === '' || id.includes('\0')) throw reader.malformed(`"${id}" is not a valid range id`)
     }),
   },

@@ -39,7 +39,7 @@ export class LocalTransport implements RangeTransport<unknown, unknown, unknown,
   }
 
   /**
-   * Splits a range in two. A service allows splits only at certain keys, so the allowed key nearest to `near` is used.
+   * Splits a range in two. A key space allows splits only at certain keys, so the allowed key nearest to `near` is used.
    * `child` is the id of the new right-hand range.
    */
   split(near: Uint8Array, child: string, answer: (error: Error | null) => void): void {

@@ -67,14 +67,14 @@ export interface StoreOptions {
   snapshotBytesPerSecond?: number | undefined
 }
 
-/** Options for opening a service's ranges. */
+/** Options for opening a key space's ranges. */
 export interface OpenOptions extends Partial<InitialRanges> {
   /** Called for each local replica when it opens, to attach an observer of its Raft events. Default: none. */
   watch?: WatchReplicas | undefined
 }
 
 export interface ServeOptions<Command> {
-  /** Split keys for a new service's key space: n keys give n + 1 ranges. */
+  /** Split keys for a new key space: n keys give n + 1 ranges. */
   initialSplits?: readonly Uint8Array[]
   /**
    * Estimates a command's size in bytes, which counts against the size limit of the proposal queue. Default 64 bytes.

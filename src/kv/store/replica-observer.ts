@@ -40,7 +40,7 @@ export interface WatchedReplica {
   wake(): void
 }
 
-/** Creates an observer of Raft events for each replica of a service, when that replica opens. */
+/** Creates an observer of Raft events for each replica of a key space, when that replica opens. */
 export type WatchReplicas = (replica: WatchedReplica) => ReplicaWatcher
 
 interface ServedReplica extends ReplicaHandle {

@@ -9,10 +9,10 @@ import type { ReplicaHandle } from './replica/replica-handle.ts'
 import type { ReplicaSet } from './replica-set.ts'
 import type { RunQueue } from './run-queue.ts'
 
-/** Finds a store's replicas by range id across all services, and starts replica changes and leadership transfers. */
+/** Finds a store's replicas by range id across all key spaces, and starts replica changes and leadership transfers. */
 export class ReplicaRegistry implements MergeParticipants, SnapshotTarget {
-  /** The replicas of each open service, by service name. */
-  readonly services = new Map<string, ReplicaSet>()
+  /** The replicas of each open key space, by its name. */
+  readonly keySpaces = new Map<string, ReplicaSet>()
   readonly #storeId: string
   readonly #runQueue: RunQueue
 
@@ -22,24 +22,24 @@ export class ReplicaRegistry implements MergeParticipants, SnapshotTarget {
   }
 
   *replicas(): Iterable<ReplicaHandle> {
-    for (const service of this.services.values()) yield* service.replicas()
+    for (const keySpace of this.keySpaces.values()) yield* keySpace.replicas()
   }
 
   *initializedReplicas(): Iterable<Replica> {
-    for (const service of this.services.values()) yield* service.initializedReplicas
+    for (const keySpace of this.keySpaces.values()) yield* keySpace.initializedReplicas
   }
 
-  serviceOf(range: string): ReplicaSet | undefined {
-    for (const service of this.services.values()) if (service.replica(range) !== undefined) return service
+  keySpaceOf(range: string): ReplicaSet | undefined {
+    for (const keySpace of this.keySpaces.values()) if (keySpace.replica(range) !== undefined) return keySpace
     return undefined
   }
 
   replica(range: string): ReplicaHandle | undefined {
-    return this.serviceOf(range)?.replica(range)
+    return this.keySpaceOf(range)?.replica(range)
   }
 
   initializedReplica(range: string): Replica | undefined {
-    return this.serviceOf(range)?.initializedReplica(range)
+    return this.keySpaceOf(range)?.initializedReplica(range)
   }
 
   /**
@@ -47,15 +47,15 @@ export class ReplicaRegistry implements MergeParticipants, SnapshotTarget {
    * `range`, or null if there is none.
    */
   tombstone(range: string): ReplicaTombstone | null {
-    for (const service of this.services.values()) {
-      const tombstone = service.tombstone(range)
+    for (const keySpace of this.keySpaces.values()) {
+      const tombstone = keySpace.tombstone(range)
       if (tombstone !== null) return tombstone
     }
     return null
   }
 
   admit(offer: SnapshotOffer): SnapshotDecision {
-    return this.services.get(offer.descriptor.service)?.admit(offer) ?? { refused: 'unknown service' }
+    return this.keySpaces.get(offer.descriptor.service)?.admit(offer) ?? { refused: 'unknown service' }
   }
 
   /** Changes the replica set of a range that this store leads. Resolves when the change is committed. */
@@ -89,7 +89,7 @@ export class ReplicaRegistry implements MergeParticipants, SnapshotTarget {
     })
   }
 
-  /** Returns the error for a range or service that this store does not have. */
+  /** Returns the error for a range or key space that this store does not have. */
   notServed(name: string): BrokerError {
     return new BrokerError('RANGE_NOT_FOUND', `Node "${this.#storeId}" has no replica of range or service "${name}"`)
   }

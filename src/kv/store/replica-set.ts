@@ -3,7 +3,7 @@ import { BrokerError } from '../../base/errors.ts'
 import { FIRST_KEY, overlaps, subtract } from '../engine/bytes.ts'
 import { DamageError } from '../engine/damage.ts'
 import type { Bounds, Write } from '../engine/engine.ts'
-import { isKeySpace } from '../key-spaces.ts'
+import { isLazyKeySpace } from '../key-spaces.ts'
 import { NO_CONFIG, type RaftLimits, type ReplicaId } from '../raft/index.ts'
 import type { RangeChild } from '../range/apply-result.ts'
 import { engineReader } from '../range/boundary.ts'
@@ -56,11 +56,11 @@ const FULL: Bounds = {}
  * install to clear. The limit is low because the on-disk record that lists them has little space.
  */
 const BOUNDARIES_KEPT_MAX = 3
-/** The Raft limits of a service with lazy learners. Such a learner's lag stays far below what counts as caught up. */
+/** The Raft limits of a key space with lazy learners. Such a learner's lag stays far below what counts as caught up. */
 const LAZY_LEARNERS: Partial<RaftLimits> = { learnerAppendsPerAck: 128 }
 
 /**
- * Opens, creates and destroys this node's replicas of one service's ranges, and ensures that their keys never overlap.
+ * Opens, creates and destroys this node's replicas of one key space's ranges, and ensures that their keys never overlap.
  */
 export class ReplicaSet implements ReplicaOwner {
   readonly coprocessor: ErasedCoprocessor
@@ -111,7 +111,7 @@ export class ReplicaSet implements ReplicaOwner {
   }
 
   /**
-   * Opens the service's stored ranges. If it has none yet, creates the initial ones, with the keys `splits` as their
+   * Opens the key space's stored ranges. If it has none yet, creates the initial ones, with the keys `splits` as their
    * boundaries. The resulting metadata and Raft log writes are appended to `meta` and `raft`.
    */
   open({ splits, stores }: InitialRanges, meta: Write[], raft: Write[]): void {
@@ -216,7 +216,7 @@ export class ReplicaSet implements ReplicaOwner {
     if (this.#erasures.length > 0) return 0
     // The first voters of a key space create their own replicas, and need no snapshot: see `joinFirstRange`.
     const { version, confVersion } = descriptor.epoch
-    if (isKeySpace(descriptor.service) && version === 1 && confVersion === 1) return 0
+    if (isLazyKeySpace(descriptor.service) && version === 1 && confVersion === 1) return 0
     const proof = { into: descriptor.id, version }
     for (const each of absorbedBy(this.#initialized.values(), descriptor, [])) this.remove(each, proof)
     if (this.#covering(descriptor).length > 0) return 0
@@ -238,7 +238,7 @@ export class ReplicaSet implements ReplicaOwner {
     return this.#tombstones.get(range) ?? storedTombstone(this.#context.engine, range)
   }
 
-  /** Creates a service's initial ranges. Only the node that bootstraps the cluster does this, once. */
+  /** Creates a key space's initial ranges. Only the node that bootstraps the cluster does this, once. */
   begin(beginning: InitialRanges, meta: Write[], raft: Write[]): void {
     assert(
       this.#initialized.size === 0 && this.#uninitialized.size === 0,

@@ -17,7 +17,7 @@ import { RaftTicker } from './ticker.ts'
 import { PacketOutbox } from './transport/outbox.ts'
 
 /**
- * Runs all replicas of one node, for all services, in a single loop.
+ * Runs all replicas of one node, for all key spaces, in a single loop.
  *
  * Each iteration takes every range's queued commands and Raft output, and collects their writes into one batch with one
  * sync. When the batch is durable, the store sends the Raft responses that depend on it, applies newly committed

@@ -7,9 +7,9 @@ import type { RangeClient } from '../client/client.ts'
 import type { PendingVisitor } from '../client/routed-client.ts'
 import { RoutedClient } from '../client/routed-client.ts'
 import type { RangeTransport } from '../client/transport.ts'
-import { isKeySpace } from '../key-spaces.ts'
+import { isLazyKeySpace } from '../key-spaces.ts'
 import type { Witness } from '../raft/index.ts'
-import type { Coprocessor, RangeDescriptor, RangeObserver, ServiceName } from '../range/coprocessor.ts'
+import type { Coprocessor, KeySpaceName, RangeDescriptor, RangeObserver } from '../range/coprocessor.ts'
 import type { ErasedCoprocessor } from './erased-types.ts'
 import { collectStore, healthOf, type RangeStats, statsOf } from './health/metrics.ts'
 import type { InitialRanges } from './lifecycle/bootstrap.ts'
@@ -26,7 +26,7 @@ import { RaftRouter } from './transport/raft-router.ts'
 
 export type { ServeOptions, StoreOptions } from './options.ts'
 
-/** The public interface to all range replicas of one node, for all services. {@link StoreLoop} runs the replicas. */
+/** The public interface to all range replicas of one node, for all key spaces. {@link StoreLoop} runs the replicas. */
 export class Store implements MetricSource {
   readonly #loop: StoreLoop
   readonly #context: StoreContext
@@ -41,7 +41,7 @@ export class Store implements MetricSource {
     this.#router = new RaftRouter(this.#context, this.#registry)
   }
 
-  /** Opens or creates the ranges of a service, and returns an in-process client. */
+  /** Opens or creates the ranges of a key space, and returns an in-process client. */
   serve<Command, Response, Query, QueryResult, Effect>(
     coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>,
     observer: RangeObserver<Effect>,
@@ -51,7 +51,7 @@ export class Store implements MetricSource {
     return this.client(coprocessor, this.open(coprocessor, observer, { splits, watch }), options)
   }
 
-  /** Creates a client that reaches a service's ranges, local or remote, through `transport`. */
+  /** Creates a client that reaches a key space's ranges, local or remote, through `transport`. */
   client<Command, Response, Query, QueryResult, Effect>(
     coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>,
     transport: RangeTransport<Command, Response, Query, QueryResult>,
@@ -64,7 +64,7 @@ export class Store implements MetricSource {
     // seed repeats.
     const newIncarnation = () => `${storeId}/${engine.durable()}-${clock.now()}-${randomName(random, 10)}`
     // An unused key space draws no random numbers, so that adding one does not change what a simulation's seed replays.
-    let incarnation = isKeySpace(coprocessor.service) ? null : newIncarnation()
+    let incarnation = isLazyKeySpace(coprocessor.service) ? null : newIncarnation()
     const client = new RoutedClient<Command, Response, Query, QueryResult>({
       service: coprocessor.service,
       transport,
@@ -97,44 +97,44 @@ export class Store implements MetricSource {
     for (const client of this.#clients) client.forEachPending(visit)
   }
 
-  /** Opens or creates the ranges of a service, and returns the in-process transport to their local replicas. */
+  /** Opens or creates the ranges of a key space, and returns the in-process transport to their local replicas. */
   open<Command, Response, Query, QueryResult, Effect>(
     coprocessor: Coprocessor<Command, Response, Query, QueryResult, Effect>,
     observer: RangeObserver<Effect>,
     { watch, ...beginning }: OpenOptions = {},
   ): RangeTransport<Command, Response, Query, QueryResult> {
-    assert(!this.#registry.services.has(coprocessor.service), `Service "${coprocessor.service}" is opened twice`)
-    const service = new ReplicaSet(coprocessor as ErasedCoprocessor, observer, watch, this.#context, this.#router)
-    this.#registry.services.set(coprocessor.service, service)
+    assert(!this.#registry.keySpaces.has(coprocessor.service), `Service "${coprocessor.service}" is opened twice`)
+    const keySpace = new ReplicaSet(coprocessor as ErasedCoprocessor, observer, watch, this.#context, this.#router)
+    this.#registry.keySpaces.set(coprocessor.service, keySpace)
     const { meta, raft } = this.#context.batches.writeBatch
-    service.open({ splits: [], stores: [this.#context.storeId], ...beginning }, meta, raft)
+    keySpace.open({ splits: [], stores: [this.#context.storeId], ...beginning }, meta, raft)
     this.#context.runQueue.schedule()
-    return new LocalTransport(service, this.#context) as RangeTransport<Command, Response, Query, QueryResult>
+    return new LocalTransport(keySpace, this.#context) as RangeTransport<Command, Response, Query, QueryResult>
   }
 
   /**
-   * Creates the first ranges of a storage service. The service must already be open on this store and have no ranges.
+   * Creates the first ranges of a key space. The key space must already be open on this store and have no ranges.
    * Only one node in a cluster may ever do this.
    */
-  begin(service: ServiceName, beginning: Partial<InitialRanges> = {}): void {
-    const found = this.#registry.services.get(service)
-    assert(found !== undefined, `Service "${service}" is not open`)
+  begin(keySpace: KeySpaceName, beginning: Partial<InitialRanges> = {}): void {
+    const found = this.#registry.keySpaces.get(keySpace)
+    assert(found !== undefined, `Service "${keySpace}" is not open`)
     const { meta, raft } = this.#context.batches.writeBatch
     found.begin({ splits: [], stores: [this.#context.storeId], ...beginning }, meta, raft)
     this.#context.runQueue.schedule()
   }
 
-  /** See {@link ReplicaSet.joinFirstRange}. Does nothing unless the store and the service are open. */
-  joinFirstRange(service: ServiceName, stores: readonly string[], isNew: boolean): void {
+  /** See {@link ReplicaSet.joinFirstRange}. Does nothing unless the store and the key space are open. */
+  joinFirstRange(keySpace: KeySpaceName, stores: readonly string[], isNew: boolean): void {
     if (this.#context.state.phase !== 'open' || this.#context.repair?.isStandby) return
     const { meta, raft } = this.#context.batches.writeBatch
-    this.#registry.services.get(service)?.joinFirstRange(stores, isNew, meta, raft)
+    this.#registry.keySpaces.get(keySpace)?.joinFirstRange(stores, isNew, meta, raft)
     this.#context.runQueue.schedule()
   }
 
-  /** Deletes this store's replicas of all ranges, for every service. Resolves when the deletion is on disk. */
+  /** Deletes this store's replicas of all ranges, for every key space. Resolves when the deletion is on disk. */
   reset(): Promise<void> {
-    for (const service of this.#registry.services.values()) service.reset()
+    for (const keySpace of this.#registry.keySpaces.values()) keySpace.reset()
     return this.flushed()
   }
 
@@ -146,7 +146,7 @@ export class Store implements MetricSource {
   /** Deletes the data of the replicas that were removed while `RepairPort.keepsData` was true. */
   eraseRemoved(): void {
     if (this.#context.state.phase !== 'open') return
-    for (const service of this.#registry.services.values()) service.eraseRemoved()
+    for (const keySpace of this.#registry.keySpaces.values()) keySpace.eraseRemoved()
   }
 
   /** Returns the latest descriptor of each initialized replica, even if it is not on disk yet. */
@@ -174,11 +174,11 @@ export class Store implements MetricSource {
   }
 
   /** Splits the range that contains `key`. The keys from `key` onwards become a new range. No data moves. */
-  split(service: ServiceName, key: Uint8Array): Promise<void> {
+  split(keySpace: KeySpaceName, key: Uint8Array): Promise<void> {
     return new Promise((resolve, reject) => {
-      const child = `${service}-${randomName(this.#context.random, 8)}`
-      const found = this.#registry.services.get(service)
-      const error = this.#context.state.refusal() ?? (found === undefined ? this.#registry.notServed(service) : null)
+      const child = `${keySpace}-${randomName(this.#context.random, 8)}`
+      const found = this.#registry.keySpaces.get(keySpace)
+      const error = this.#context.state.refusal() ?? (found === undefined ? this.#registry.notServed(keySpace) : null)
       if (error !== null) reject(error)
       else
         new LocalTransport(found!, this.#context).split(key, child, (failure) =>
@@ -219,9 +219,9 @@ export class Store implements MetricSource {
     return Array.from(this.#registry.initializedReplicas(), (replica) => statsOf(replica))
   }
 
-  /** The ranges of a service that this store leads. */
-  led(service: ServiceName): RangeDescriptor[] {
-    return [...(this.#registry.services.get(service)?.initializedReplicas ?? [])].flatMap((replica) =>
+  /** The ranges of a key space that this store leads. */
+  led(keySpace: KeySpaceName): RangeDescriptor[] {
+    return [...(this.#registry.keySpaces.get(keySpace)?.initializedReplicas ?? [])].flatMap((replica) =>
       replica.group.leads ? [replica.descriptor] : [],
     )
   }
@@ -267,8 +267,8 @@ export class Store implements MetricSource {
 
   /** Reports every replica as closed, so that no observer reads the storage engine any more. */
   closeObservers(): void {
-    for (const service of this.#registry.services.values()) service.close()
-    this.#registry.services.clear()
+    for (const keySpace of this.#registry.keySpaces.values()) keySpace.close()
+    this.#registry.keySpaces.clear()
   }
 
   /** Stops the store as a crash would, without completing any request. For simulations. */

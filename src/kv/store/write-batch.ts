@@ -45,7 +45,7 @@ export interface WriteBatch {
   /** Callbacks that run in order once the batch is readable and, if it was synced, durable. */
   onPersisted: (() => void)[]
   /**
-   * The callbacks to run once the log entries applied in this batch are readable. All services are notified (`observe`)
+   * The callbacks to run once the log entries applied in this batch are readable. All key spaces are notified (`observe`)
    * before any client gets its response (`answer`).
    */
   completions: Completion[]

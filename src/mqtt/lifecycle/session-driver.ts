@@ -58,7 +58,7 @@ const ORDINARY_CONNECT_BYTES = 2_048
 type Close = Extract<Effect, { type: 'close' }>
 
 /**
- * The node-wide services that {@link SessionDriver} needs. They include the services of the per-connection components
+ * The node-wide parts that {@link SessionDriver} needs. They include the dependencies of the per-connection components
  * that it creates.
  */
 export type DriverDependencies = Dependencies<

@@ -34,7 +34,7 @@ const NO_RECEIVERS: readonly Receiver[] = []
 export interface DispatcherParts extends SessionReceiverParts {
   /** See {@link TenantBackpressure}. */
   pendingBytesMax?: number | undefined
-  /** The services' kinds of receivers, besides sessions. */
+  /** The features' kinds of receivers, besides sessions. */
   receivers: readonly Receiver[]
   /** The plugins that receive routed messages like subscribers (sub-brokers), by name. */
   brokers: ReadonlyMap<string, Pick<SubBrokerDispatcher, 'deliver'>>

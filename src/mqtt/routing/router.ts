@@ -3,7 +3,7 @@
  *
  *     authorize -> admit under the rates -> prefixes -> barriers -> rules -> match -> quotas -> receivers -> acknowledge
  *
- * `origins.ts` lists the differences between origins, and `rows.ts` defines what services add. An origin calls the first
+ * `origins.ts` lists the differences between origins, and `rows.ts` defines what features add. An origin calls the first
  * two steps itself, because it may have to wait for them in its own order. {@link Router.pass} runs all the others:
  * `dispatcher.ts` has the quotas and receivers, and `ruling-router.ts` routes the results of rules.
  *
@@ -531,7 +531,7 @@ export class Router {
   }
 
   /**
-   * Hands a message to the service that stores it. Only a client's QoS 0 publish is acknowledged immediately. Any other
+   * Hands a message to the feature that stores it. Only a client's QoS 0 publish is acknowledged immediately. Any other
    * waits for the commit, whatever the tenant's `durability`, because only the commit shows whether the quota allowed it.
    */
   #store(

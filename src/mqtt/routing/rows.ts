@@ -1,4 +1,4 @@
-/** The rows that services add to the publish stage: topic prefixes, rules and kinds of receivers. */
+/** The rows that features add to the publish stage: topic prefixes, rules and kinds of receivers. */
 import type { BrokerError } from '../../base/errors.ts'
 import type { TopicEntry } from '../../dist/index.ts'
 import type { TenantId } from '../../domain/ids.ts'
@@ -37,7 +37,7 @@ export interface ReservedPrefix extends Prefix {
   builtInRules?: true
 }
 
-/** Topics that wrap an inner topic. A service stores such a message, and later publishes it to the inner topic. */
+/** Topics that wrap an inner topic. A feature stores such a message, and later publishes it to the inner topic. */
 export interface StoringPrefix extends Prefix {
   kind: 'storing'
   /** The prefix as error messages show it. */

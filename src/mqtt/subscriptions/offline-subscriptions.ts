@@ -29,7 +29,7 @@ export type StoredSession = Pick<InboxHead, 'tenant' | 'inbox' | 'incarnation'>
  * the call fails with CONFLICT. The caller must then make the change through the client's live connection instead.
  */
 export class StoredSubscriptions {
-  readonly #streamServices: StreamRequestDependencies
+  readonly #streamDependencies: StreamRequestDependencies
   readonly #inbox: Inbox
   readonly #routes: SessionRoutes
   readonly #settings: SettingsSource
@@ -45,7 +45,7 @@ export class StoredSubscriptions {
       memory: SubscriptionMemory
     },
   ) {
-    this.#streamServices = parts
+    this.#streamDependencies = parts
     this.#inbox = parts.inbox
     this.#routes = parts.routes
     this.#settings = parts.settings
@@ -96,7 +96,7 @@ export class StoredSubscriptions {
     known: InboxSubscription | undefined,
   ): Promise<number> {
     const { filter } = request
-    const position = await locateStream(this.#streamServices, head.tenant, request, known?.position ?? null, true)
+    const position = await locateStream(this.#streamDependencies, head.tenant, request, known?.position ?? null, true)
     if ('refusal' in position) return position.refusal
     const isFull = stored.filter((each) => each.position !== undefined).length >= STREAM_SUBSCRIPTIONS_MAX
     if (known === undefined && (isFull || !this.#reserveQuota(head, filter, stored))) return REASON.QUOTA_EXCEEDED

@@ -117,7 +117,7 @@ export class LastCopy implements MendPolicy {
       nowMs: Date.now(),
       cluster: cluster ? { id: cluster.id, name: clusterName } : null,
       remembered: ranges?.meta.state ?? new MetaState(),
-      running: ranges && ((service) => ranges.store.descriptors().filter((range) => range.service === service)),
+      running: ranges && ((keySpace) => ranges.store.descriptors().filter((range) => range.service === keySpace)),
       emptyTables: this.#state.emptyTables,
       emptySections: this.#state.emptySections,
     })

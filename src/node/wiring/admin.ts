@@ -6,16 +6,16 @@ import { settingsStatus } from '../../features/config/agreed/wiring.ts'
 import { Rebalance } from '../../features/maintenance/rebalance.ts'
 import { connectionsOf, type NodeParts, redirectorOf } from '../../features/node-parts.ts'
 import { clusterBalancing, clusterTolerance } from '../../features/overview/placement.ts'
-import type { RangeAdminServices } from '../../features/ranges/routes.ts'
-import { createRangeAdminServices } from '../../features/ranges/wiring.ts'
+import type { RangeAdmins } from '../../features/ranges/routes.ts'
+import { createRangeAdmins } from '../../features/ranges/wiring.ts'
 import { startTenantDeletion, type TenantDeletion } from '../../features/tenant/deletion/wiring.ts'
 import type { DiskPort } from '../../runtime/ports.ts'
 import type { StatusPort } from '../contract.ts'
 import { openReplacement } from './members.ts'
 
-/** The services with which operators and other nodes manage this node. */
+/** The classes with which operators and other nodes manage this node. */
 export interface NodeAdmin extends ReturnType<typeof serveNodeService> {
-  rangeAdmin: RangeAdminServices
+  rangeAdmin: RangeAdmins
   replacement: Replacement
   rebalance: Rebalance
   deletion: TenantDeletion
@@ -25,7 +25,7 @@ export interface NodeAdmin extends ReturnType<typeof serveNodeService> {
 
 export function startAdmin(node: NodeParts, disk: DiskPort, endpoints: StatusPort): NodeAdmin {
   const { config, cluster, clock, log, stops } = node
-  const rangeAdmin = createRangeAdminServices(node)
+  const rangeAdmin = createRangeAdmins(node)
   const replacement = openReplacement(node, disk.succession, rangeAdmin.decommissioner)
   stops.push(() => replacement.stop())
   const health = () => healthOf(node, [...endpoints.health(), ...replacement.health()])
@@ -65,8 +65,8 @@ function statusOf(parts: NodeParts, health: Health): Omit<NodeStatus, 'listeners
   }
 }
 
-function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts, repairs: HealthReason[]): Health {
-  const { ready, reasons } = services.health()
+function healthOf({ dataPlane, cluster, ranges, mqtt, workers }: NodeParts, repairs: HealthReason[]): Health {
+  const { ready, reasons } = dataPlane.health()
   const standby = repairs.filter(({ part }) => part === STANDBY_PART)
   const waiting = [...standby, ...cluster.health(), ...(mqtt?.portHealth() ?? [])]
   const all = [
@@ -79,7 +79,7 @@ function healthOf({ services, cluster, ranges, mqtt, workers }: NodeParts, repai
     ...reasons,
     ...(workers?.health() ?? []),
   ]
-  const barriers = services.parts.barriers.health()
+  const barriers = dataPlane.parts.barriers.health()
   all.push(...barriers)
   // The main process waits for its workers to be ready, and reports this for the whole node.
   const isSeparated = barriers.some(({ part }) => part === 'cluster') && !cluster.isWorker(cluster.underlay.self.id)

@@ -56,24 +56,24 @@ export class Baseline {
   }
 
   #update(): void {
-    const { context, ranges, services, log } = this.#parts
+    const { context, ranges, dataPlane, log } = this.#parts
     const { state } = ranges.meta
     const notice = this.#gates.some((gate) => isKeptClosed(state, gate)) ? this.#describe(state) : null
     if (notice === this.#notice) return
     this.#notice = notice
     if (notice === null) return void (this.#preparing = this.#open())
-    services.parts.barriers.set(SOURCE, [barrierOf(notice)])
+    dataPlane.parts.barriers.set(SOURCE, [barrierOf(notice)])
     if (context.worker === undefined && this.#awaitsOthers(state)) log.warn({}, notice)
   }
 
   async #open(): Promise<void> {
-    const { services, log } = this.#parts
+    const { dataPlane, log } = this.#parts
     const prepare = this.#prepare
     this.#prepare = null
     // The gates open later in the Raft entry that is being applied.
     await Promise.resolve()
     await prepare?.().catch((error: unknown) => log.error({ err: error }, 'Cannot apply the configuration'))
-    if (!this.isKeptClosed) services.parts.barriers.set(SOURCE, [])
+    if (!this.isKeptClosed) dataPlane.parts.barriers.set(SOURCE, [])
   }
 
   #describe(state: MetaState): string {

@@ -11,13 +11,13 @@ const REJOINING = 'Refusing clients until this node has the metadata of the clus
  * leave no data behind, the node then joins that cluster. Any node that has dissolved its own cluster refuses clients
  * until it has the metadata of the other.
  */
-export function followClaim({ cluster, ranges, services, workers, clock, stops }: NodeParts): void {
+export function followClaim({ cluster, ranges, dataPlane, workers, clock, stops }: NodeParts): void {
   const checks = new BackgroundTask(clock, () => {
     const { claimedBy } = cluster
     const notice =
       claimedBy !== null ? describeClaim(claimedBy) : hasCurrentMetadata({ cluster, ranges }) ? null : REJOINING
     const barriers = notice === null ? [] : [barrierOf(notice)]
-    services.parts.barriers.set('cluster', barriers)
+    dataPlane.parts.barriers.set('cluster', barriers)
     workers?.setNodeBarriers(barriers)
     if (claimedBy !== null) cluster.updateUserData()
     return notice === null ? null : CHECK_MS

@@ -1,6 +1,6 @@
 import type { LoadedConfig } from '../../config/index.ts'
 import type { NodeAudit } from '../../features/audit/wiring.ts'
-import type { ServiceConfiguration } from '../../features/descriptor.ts'
+import type { FeatureConfiguration } from '../../features/descriptor.ts'
 import type { NodeParts } from '../../features/node-parts.ts'
 import { startDefaultLifting, startPrefixCheck } from '../../features/tenant/wiring.ts'
 import { openConfiguredRoles } from '../../features/users/wiring.ts'
@@ -14,7 +14,7 @@ import { type ConfiguredFirstUser, startFirstUser } from './first-user.ts'
 
 /** The parts of a node that store the definitions of its configuration file in the cluster. */
 export interface FollowedConfiguration {
-  configurations: readonly ServiceConfiguration[]
+  configurations: readonly FeatureConfiguration[]
   pending: PendingDefinitions
   settings: StoredSettings
   firstUser: ConfiguredFirstUser | null
@@ -33,15 +33,15 @@ export async function applyConfiguration(
   connectors: NodeConnectors,
   settings: StoredSettings,
 ): Promise<FollowedConfiguration> {
-  const { config, context, services, ranges, workers, baseline, clock, stops } = node
+  const { config, context, dataPlane, ranges, workers, baseline, clock, stops } = node
   const configurations = [
-    ...[connectors, ...services.running].flatMap(({ configuration }) => configuration ?? []),
+    ...[connectors, ...dataPlane.running].flatMap(({ configuration }) => configuration ?? []),
     openConfiguredRoles(node),
   ]
   const pending = new PendingDefinitions({
     configurations,
     local: ranges.meta,
-    barriers: services.parts.barriers,
+    barriers: dataPlane.parts.barriers,
     changed: (update) => workers?.setBarriers(update),
     clock,
   })

@@ -7,7 +7,7 @@ import { InboxConnectorQueues } from '../../connectors/queue/queues.ts'
 import { startRunner } from '../../connectors/runner/index.ts'
 import { DEFAULT_TENANT, type NodeId } from '../../domain/ids.ts'
 import { startConnectorStatus } from '../../features/connectors/wiring.ts'
-import type { ServiceConfiguration } from '../../features/descriptor.ts'
+import type { FeatureConfiguration } from '../../features/descriptor.ts'
 import { ApiPublisher } from '../../features/messages/publisher.ts'
 import type { NodeParts } from '../../features/node-parts.ts'
 import { httpEnvironment } from '../../process/http-environment.ts'
@@ -17,7 +17,7 @@ import type { Baseline } from './baseline.ts'
 
 export interface NodeConnectors {
   manager: Pick<ConnectorManager, 'start' | 'stop'>
-  configuration: ServiceConfiguration
+  configuration: FeatureConfiguration
   control: ConnectorControl
   metrics: MetricSource
   /** The TLS options of the connectors that are not paused. A tenant's token cannot define or resume one. */
@@ -26,8 +26,8 @@ export interface NodeConnectors {
 
 /** Wires the connectors' queues, runners and manager. No connector runs until the manager is started. */
 export function openConnectors(parts: NodeParts & { baseline: Baseline }): NodeConnectors {
-  const { config, cluster, ranges, services, plugins, clock, random, log } = parts
-  const { inbox, dist, retain, router, hlc } = services.parts
+  const { config, cluster, ranges, dataPlane, plugins, clock, random, log } = parts
+  const { inbox, dist, retain, router, hlc } = dataPlane.parts
   const { settings, events } = plugins
   const { packetBytesMax } = config.mqtt.limits
   const publisher = new ApiPublisher({ router, settings, hlc, clock, packetBytesMax })
@@ -53,7 +53,7 @@ export function openConnectors(parts: NodeParts & { baseline: Baseline }): NodeC
     settings,
     meta: ranges.metaRanges,
     local: ranges.meta,
-    states: services.parts.states,
+    states: dataPlane.parts.states,
     queues,
     clock,
     random,
@@ -84,7 +84,7 @@ export function openConnectors(parts: NodeParts & { baseline: Baseline }): NodeC
   return { manager, configuration, outgoingTls, control, metrics }
 }
 
-function configurationOf(manager: ConnectorManager): ServiceConfiguration {
+function configurationOf(manager: ConnectorManager): FeatureConfiguration {
   return {
     apply: (config) => manager.reconfigure(config.connectors),
     applied: (msMax) => manager.configured(msMax),

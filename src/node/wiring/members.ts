@@ -39,7 +39,7 @@ export function followRegistry(
   stops.push(() => writer.stop(), unfollow)
 }
 
-/** Creates the service by which a new node replaces its dead namesake. It also starts once the node joins a cluster. */
+/** Creates the controller by which a new node replaces its dead namesake. It also starts once the node joins a cluster. */
 export function openReplacement(parts: NodeParts, store: SuccessionStore, decommissioner: Decommissioner): Replacement {
   const { cluster, ranges, clock, log } = parts
   const replacement = new Replacement({

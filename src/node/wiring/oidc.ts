@@ -6,7 +6,7 @@ import { rateLimitedLogger } from '../../telemetry/rate-limited-logger.ts'
 
 /** Starts `api.oidc` if it is configured, and connects the gRPC services to it. The caller connects the HTTP API. */
 export async function startOidc(parts: StorageParts): Promise<OidcLogins | undefined> {
-  const { config, cluster, ranges, services, clock, log, stops } = parts
+  const { config, cluster, ranges, dataPlane, clock, log, stops } = parts
   if (config.api.oidc.issuer === null) return undefined
   const { Oidc } = await import('../../auth/oidc/index.ts')
   const oidc = new Oidc(config.api.oidc, {
@@ -16,7 +16,7 @@ export async function startOidc(parts: StorageParts): Promise<OidcLogins | undef
     records: ranges.records,
     async checkSession(caller) {
       await ranges.metaSettings.requireGate('console-sessions', 'Cannot store a console session yet')
-      const refusal = services.parts.states.callRefusal(caller, null)
+      const refusal = dataPlane.parts.states.callRefusal(caller, null)
       if (refusal !== null) throw refusal
     },
   })

@@ -15,9 +15,9 @@ export interface MetricsParts extends NodeParts {
 
 /** Starts publishing to `$SYS` and InfluxDB. Returns the source of the node-level metrics. */
 export function startMetrics(parts: MetricsParts): MetricSource {
-  const { config, cluster, services, clock, log } = parts
+  const { config, cluster, dataPlane, clock, log } = parts
   const { version } = parts.context
-  const { router, hlc } = services.parts
+  const { router, hlc } = dataPlane.parts
   const sys = new SysPublisher({
     options: config.mqtt.sys,
     version,
@@ -49,7 +49,7 @@ function startInflux(parts: MetricsParts, own: MetricSource): MetricSource | nul
   const delay = new EventLoopDelay()
   delay.start()
   parts.stops.push(() => delay.stop())
-  const reader = new MetricReader([delay, own, ...parts.sources], log, parts.services.parts.scheduler)
+  const reader = new MetricReader([delay, own, ...parts.sources], log, parts.dataPlane.parts.scheduler)
   const push = new InfluxPush({
     options: { url, ...options },
     node: config.node.name,

@@ -103,7 +103,7 @@ export interface WorkerParts extends NodeParts {
 
 /** Returns the interface through which a worker process controls the broker node that runs inside it. */
 export function workerControl(parts: WorkerParts): WorkerControl {
-  const { mqtt, listening, logLevels, services } = parts
+  const { mqtt, listening, logLevels, dataPlane } = parts
   let started = false
   let limits: { config: Config; options: MqttOptions } | null = null
   const metadata = parts.ranges.metaSettings
@@ -111,7 +111,7 @@ export function workerControl(parts: WorkerParts): WorkerControl {
     redirector: mqtt.redirector,
     adopt: (listener, handle, received) => listening.find(({ name }) => name === listener)!.adopt(handle, received),
     setLogLevel: (level) => void logLevels.updateLocal(level),
-    setBarriers: followDefinitions(parts.ranges.meta, services.parts.barriers),
+    setBarriers: followDefinitions(parts.ranges.meta, dataPlane.parts.barriers),
     catchUp: (revision) => metadata.until(() => metadata.state.revision >= revision),
     limitMemory: (config, othersBytes) => {
       if (limits?.config !== config) limits = { config, options: mqttOptions(config) }
@@ -119,7 +119,7 @@ export function workerControl(parts: WorkerParts): WorkerControl {
     },
     report: () => {
       const { ready } = parts.health()
-      started ||= ready && services.parts.dist.ready() && hasCurrentMetadata(parts)
+      started ||= ready && dataPlane.parts.dist.ready() && hasCurrentMetadata(parts)
       const { user, system } = process.cpuUsage()
       return {
         started,

@@ -6,7 +6,7 @@ import type { Keys } from '../../cluster/overlay/index.ts'
 import { isStateful } from '../../cluster/roles.ts'
 import type { UnderlayPort } from '../../cluster/underlay/index.ts'
 import type { NodeId } from '../../domain/ids.ts'
-import { SERVICE_RULES } from '../../kv/balance/rules.ts'
+import { KEY_SPACE_RULES } from '../../kv/balance/rules.ts'
 import type { Limit, PeerConfigurations } from '../../kv/catalog/configured.ts'
 import type { Replication } from '../../kv/controller/rules.ts'
 import { fileRecord } from '../../kv/files/records.ts'
@@ -22,7 +22,7 @@ const PREFIX = 'settings/'
 /** A difference is logged only after this time, so that reloading all nodes together causes no warning. */
 const WARN_AFTER_MS = 10_000
 const REPLICA_COUNTS = [9, 7, 5, 3, 1]
-/** The kind of file record that has one key for each service, with the field `replicas`. */
+/** The kind of file record that has one key for each key space, with the field `replicas`. */
 export const REPLICAS_KIND = 'replicas'
 
 export interface ClusterSettingsOptions {
@@ -94,11 +94,11 @@ export class ClusterSettings implements MetricSource, PeerConfigurations {
 
   /** Returns the stored replica counts or, until they are stored, the highest that the nodes report. */
   replication(): Replication {
-    const countOf = (service: keyof Replication): number => {
-      const stored = fileRecord(this.#options.meta.state, REPLICAS_KIND, service)?.value
-      if (stored) return REPLICA_COUNTS.find((count) => count === stored.replicas) ?? SERVICE_RULES.voters
-      const counts = Array.from(this.#nodes.values(), ({ report }) => report.values[`${service}.replicas`])
-      return REPLICA_COUNTS.find((count) => counts.includes(count)) ?? SERVICE_RULES.voters
+    const countOf = (keySpace: keyof Replication): number => {
+      const stored = fileRecord(this.#options.meta.state, REPLICAS_KIND, keySpace)?.value
+      if (stored) return REPLICA_COUNTS.find((count) => count === stored.replicas) ?? KEY_SPACE_RULES.voters
+      const counts = Array.from(this.#nodes.values(), ({ report }) => report.values[`${keySpace}.replicas`])
+      return REPLICA_COUNTS.find((count) => counts.includes(count)) ?? KEY_SPACE_RULES.voters
     }
     return { dist: countOf('dist'), inbox: countOf('inbox'), retain: countOf('retain') }
   }

@@ -30,7 +30,7 @@ export interface MetadataRanges {
   meta: MetaAccess['local']
   metaRanges: MetaAccess['meta']
   clusterSettings?: PeerConfigurations
-  led(service: 'cluster'): readonly unknown[]
+  led(keySpace: 'cluster'): readonly unknown[]
 }
 
 export interface CatalogOptions extends ChangeParts {

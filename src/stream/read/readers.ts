@@ -28,7 +28,7 @@ import { Reader, type ReaderParts } from './reader.ts'
 /** Minimum time between two warnings about failed reads of a stream. */
 const WARNING_INTERVAL_MS = 10_000
 
-export interface ReaderServiceOptions {
+export interface StreamReadersOptions {
   clock: Clock
   readScheduler: ReadScheduler
   readBudget: ReadBudget
@@ -52,7 +52,7 @@ interface Group extends ReaderGroup {
 
 /** The stream readers of one node. */
 export class StreamReaders implements MetricSource {
-  readonly #options: ReaderServiceOptions
+  readonly #options: StreamReadersOptions
   readonly #groups = new Map<string, Group>()
   readonly #locator: Locator
   readonly #parts: ReaderParts
@@ -60,7 +60,7 @@ export class StreamReaders implements MetricSource {
   #failures = 0
   #isStopped = false
 
-  constructor(options: ReaderServiceOptions) {
+  constructor(options: StreamReadersOptions) {
     const { store, peers, clock, random, defer, readScheduler, readBudget } = options
     this.#options = options
     this.#locator = new Locator(store)

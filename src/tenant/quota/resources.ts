@@ -1,6 +1,6 @@
 import type { IntegerOption, OptionUnit } from '../../base/options/option.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
-import { KEY_SPACES } from '../../kv/key-spaces.ts'
+import { LAZY_KEY_SPACES } from '../../kv/key-spaces.ts'
 
 /**
  * The resources that have a cluster-wide quota per tenant. A `total` quota limits the amount in use at a time, and a
@@ -106,7 +106,7 @@ export const QUOTA_SETTINGS: { readonly [Name in keyof QuotaSettings]: QuotaOpti
     ...bytes(
       "Maximum bytes in all of the tenant's streams, before replication. Above it, publishes that a stream must record are refused",
     ),
-    gate: KEY_SPACES.stream.gate,
+    gate: LAZY_KEY_SPACES.stream.gate,
   },
   connectsPerSecondMax: perSecond('Maximum rate of accepted connections'),
   inboundBytesPerSecondMax: bytesPerSecond(

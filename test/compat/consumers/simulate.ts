@@ -95,7 +95,9 @@ function topicOf({ isDeclared, badJobs }: Scenario, number: number): string {
 
 /** Returns false for a release without declared groups. */
 async function declareGroup({ world, up }: BrokerWorld, { queue, policy }: Scenario): Promise<boolean> {
-  const groups = up[0]!.node!.services.parts?.groups
+  // Up to release 0.8.0, the data plane was named `services`.
+  const node = up[0]!.node!
+  const groups = (node.dataPlane ?? Reflect.get(node, 'services')).parts?.groups
   if (groups === undefined) return false
   const orderKey = queue === 'ordered group' ? 'topic' : 'none'
   await world.resolve(groups.create(TENANT as TenantId, 'g', { filter: DECLARED_FILTER, orderKey, dropPolicy: policy }))

@@ -5,12 +5,12 @@ import { silentLogger } from '../../../src/base/logging.ts'
 import type { Clock } from '../../../src/base/time/clock.ts'
 import { HybridClock } from '../../../src/base/time/hlc.ts'
 import { EventBus, ReservedTopics } from '../../../src/events/index.ts'
-import type { Services } from '../../../src/features/data-plane.ts'
+import type { DataPlane } from '../../../src/features/data-plane.ts'
 import type { Engine } from '../../../src/kv/engine/engine.ts'
 import { Store } from '../../../src/kv/store/store.ts'
 import { type MqttOptions, MqttServer } from '../../../src/mqtt/index.ts'
 import type { Transport } from '../../../src/mqtt/listener/index.ts'
-import { startServices } from '../../../src/node/data-plane.ts'
+import { startDataPlane } from '../../../src/node/data-plane.ts'
 import { verifyNode } from '../../../src/node/verify.ts'
 import { noRedirect, type TenantSettings } from '../../../src/plugin/index.ts'
 import { SettingsSource } from '../../../src/tenant/index.ts'
@@ -39,7 +39,7 @@ const LATENCY_MS_MAX = 2
 export interface SimulatedNodeOptions {
   world: World
   settings?: Partial<TenantSettings>
-  /** Wraps the engine between the services and the disk. */
+  /** Wraps the engine between the dataPlane and the disk. */
   wrap?: (disk: Engine) => Engine
   /** The maximum disk latency per batch, in ms. Default 5. */
   writeMsMax?: number
@@ -48,13 +48,13 @@ export interface SimulatedNodeOptions {
 }
 
 interface Running {
-  services: Services
+  dataPlane: DataPlane
   server: MqttServer
   wires: Set<Wire>
 }
 
 /**
- * A whole node in a simulated process: the real services and MQTT server, a disk that loses unsynced writes in a crash,
+ * A whole node in a simulated process: the real dataPlane and MQTT server, a disk that loses unsynced writes in a crash,
  * and connections with latency. Only the sockets and the disk are simulated.
  */
 export class SimulatedNode {
@@ -75,7 +75,7 @@ export class SimulatedNode {
 
   /** Returns the node's health problems, if any. */
   health(): string[] {
-    return (this.#running?.services.health().reasons ?? []).map(({ part, message }) => `${part}: ${message}`)
+    return (this.#running?.dataPlane.health().reasons ?? []).map(({ part, message }) => `${part}: ${message}`)
   }
 
   start(): void {
@@ -97,10 +97,10 @@ export class SimulatedNode {
     const incarnations = { next: () => ++this.#starts }
     const others = new ClusterOfOne('node', clock, common.defer)
     const cluster = { others, ranges: others.ranges(store), leases: LEASE_PORTS, hlc: new HybridClock() }
-    const services = startServices({ ...common, ...cluster, plugins, node: 'node', incarnations, turnMsMax: 1_000 })
-    const parts = { ...services.parts, clients: services.parts.clients! }
+    const dataPlane = startDataPlane({ ...common, ...cluster, plugins, node: 'node', incarnations, turnMsMax: 1_000 })
+    const parts = { ...dataPlane.parts, clients: dataPlane.parts.clients! }
     const server = new MqttServer({ ...parts, ...plugins, clock, log, node: 'node' }, OPTIONS)
-    this.#running = { services, server, wires: new Set() }
+    this.#running = { dataPlane, server, wires: new Set() }
     void server.start()
   }
 

@@ -1,4 +1,4 @@
-/** Shows that a stored service needs only its folder, its gate and one registration. The node and the commands are the real ones. */
+/** Shows that a feature with stored data needs only its folder, its gate and one registration. The node and the commands are the real ones. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -11,9 +11,9 @@ import { until } from '../../support/wait.ts'
 
 // Test files share their modules. This one loads its own copies, so that all of them see the longer list.
 vi.resetModules()
-const { SERVICES } = await import('../../../src/features/index.ts')
-const services = SERVICES as FeatureDescriptor[]
-services.push((await import('./notes/index.ts')).notesService)
+const { FEATURES } = await import('../../../src/features/index.ts')
+const features = FEATURES as FeatureDescriptor[]
+features.push((await import('./notes/index.ts')).notesFeature)
 const gates = (await import('../../../src/cluster/feature-gates.ts')).ALL_GATES as string[]
 gates.push('notes')
 
@@ -44,7 +44,7 @@ beforeAll(async () => {
 afterAll(async () => {
   await broker?.stop()
   rmSync(folder, { recursive: true, force: true })
-  services.pop()
+  features.pop()
   gates.pop()
   vi.unstubAllEnvs()
   vi.resetModules()

@@ -25,7 +25,7 @@ import {
 } from '../../../src/kv/meta/schema.ts'
 import { createFrameReader } from '../../../src/kv/raft/frame-bytes.ts'
 import { hashWrites, joinHashes } from '../../../src/kv/range/checksum.ts'
-import type { RangeDescriptor, ServiceName } from '../../../src/kv/range/coprocessor.ts'
+import type { KeySpaceName, RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { decodeEntry, type Entry, encodeEntry } from '../../../src/kv/range/entry.ts'
 import { decodeMergeState, encodeMergeState } from '../../../src/kv/range/merge.ts'
 import * as rangeSchema from '../../../src/kv/range/schema.ts'
@@ -37,7 +37,7 @@ import {
   encodeBatch,
   encodeRequest,
   encodeResponses,
-  serviceOf,
+  keySpaceOf,
 } from '../../../src/kv/remote/call-codec.ts'
 import { decodeLeaseMessages, encodeLeaseMessages } from '../../../src/kv/remote/lease-links.ts'
 import { RECEIPT } from '../../../src/kv/remote/memory-acks.ts'
@@ -204,7 +204,7 @@ frozen<Batch>(
     encode: (value) => encodeBatch('cluster', value, META, value.receipt),
     decode: (frame) => {
       const cursor = createFrameReader(frame, 'a batch')
-      return serviceOf(cursor) === 'cluster' ? decodeBatch(cursor, META) : null
+      return keySpaceOf(cursor) === 'cluster' ? decodeBatch(cursor, META) : null
     },
   },
   {
@@ -226,13 +226,13 @@ frozen<{ replica: number; term: number }>(
       ),
     decode: (frame) => {
       const cursor = createFrameReader(frame, 'a query')
-      serviceOf(cursor)
+      keySpaceOf(cursor)
       return decodeRequest(cursor, RESPONSE_CODEC).witness!
     },
   },
   { witnessed: [{ replica: 3, term: 7 }, '010102723102016b0104010104010307'] },
 )
-frozen<{ service: ServiceName; query: unknown }>(
+frozen<{ service: KeySpaceName; query: unknown }>(
   'a range query',
   {
     encode: ({ service, query }) =>
@@ -243,7 +243,7 @@ frozen<{ service: ServiceName; query: unknown }>(
       ),
     decode: (frame) => {
       const cursor = createFrameReader(frame, 'a question')
-      return { service: serviceOf(cursor), query: decodeRequest(cursor, RESPONSE_CODEC).query }
+      return { service: keySpaceOf(cursor), query: decodeRequest(cursor, RESPONSE_CODEC).query }
     },
   },
   {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { shutdownBudget } from '../../../src/runtime/shutdown-budget.ts'
 
-const WAITS = ['leaders', 'clients', 'records', 'services', 'links', 'plugins'] as const
+const WAITS = ['leaders', 'clients', 'records', 'dataPlane', 'links', 'plugins'] as const
 
 test.each([
   { seconds: 10, isWorker: false, inVain: true, waits: [3_000, 3_000, 500, 1_000, 250, 1_750] },

@@ -28,7 +28,7 @@ function hangsOn(bad: number): (job: number, nth: number) => boolean {
 async function setUp(settings: Partial<GroupSettings> = {}) {
   const trial = await ConsumerTrial.start()
   const { world } = trial.it
-  const parts = () => trial.it.up[0]!.node!.services.parts
+  const parts = () => trial.it.up[0]!.node!.dataPlane.parts
   const declare = (name: string, filter: string) =>
     world.resolve(parts().groups.create(GROUP.tenant, name, { filter, attemptsMax: 3, ...settings }))
   await declare('jobs', 'data')

@@ -71,7 +71,7 @@ function publishQos0(client: ScriptedClient, topic: string, payload: string): vo
 }
 
 function delayInserts({ node }: Machine, ms: number): void {
-  const { inbox } = node!.services.parts
+  const { inbox } = node!.dataPlane.parts
   const insert = inbox.insert.bind(inbox)
   vi.spyOn(inbox, 'insert').mockImplementation((...call) => void node!.clock.after(ms, () => insert(...call)))
 }
@@ -81,7 +81,7 @@ describe('on a healthy cluster', () => {
   let first: Machine
   const resolve = <Result>(promise: Promise<Result>) => it.world.resolve(promise)
   const viaApi = (tenant: TenantId, topic: string, payload: string, qos: 0 | 1 = 1) => {
-    const { router, hlc } = first.node!.services.parts
+    const { router, hlc } = first.node!.dataPlane.parts
     const fields = { qos, retain: false, properties: NO_BYTES, expirySeconds: NO_EXPIRY, publisher: '' } as const
     const timestamp = hlc.next(first.node!.clock.now())
     return router.publish('api', tenant, { ...fields, topic, payload: Buffer.from(payload), timestamp })
@@ -130,7 +130,7 @@ describe('on a healthy cluster', () => {
       acks.push(publishers[i % count]!.publish(ALL, `${i}`))
       await it.world.run(5)
     }
-    if (isBusy) vi.spyOn(first.node!.services.parts.scheduler, 'exhausted').mockReturnValue(true)
+    if (isBusy) vi.spyOn(first.node!.dataPlane.parts.scheduler, 'exhausted').mockReturnValue(true)
     await resolve(acks[0]!)
     await it.world.run(20)
     expect(reader.got).toEqual(range(30).map(String))
@@ -253,7 +253,7 @@ describe('on a healthy cluster', () => {
     await it.world.runUntil(() => backEnd.pingResponses > 0)
     expect(isAcknowledged).toBe(false)
     await resolve(ack)
-    const stored = first.node!.services.parts.traffic.of(fleet.tenant).queued
+    const stored = first.node!.dataPlane.parts.traffic.of(fleet.tenant).queued
     expect(stored).toBeGreaterThanOrEqual(DEVICES + 1)
     await fleet.expectAll('a')
     expect(reader.got).toEqual(['passes', 'behind'])
@@ -275,7 +275,7 @@ describe('on a healthy cluster', () => {
     const fleet = await fleetOn(it)
     const start = vi.spyOn(SessionBroadcasts.prototype, 'start')
     const publishAll = () => range(20).map((i) => viaApi(fleet.tenant, ALL, `${i}`, i % 2 === 0 ? 1 : 0))
-    await resolve(Promise.all(first.node!.services.parts.router.asBatch(fleet.tenant, publishAll)))
+    await resolve(Promise.all(first.node!.dataPlane.parts.router.asBatch(fleet.tenant, publishAll)))
     await it.world.run(3_000)
     expect(start.mock.calls.map(([{ messages }]) => messages.length)).toEqual([1, 19])
     const byQos = (numbers: number[]) => numbers.toSorted((a, b) => (a % 2) - (b % 2))
@@ -300,7 +300,7 @@ describe('on a healthy cluster', () => {
     const publishers = []
     for (const i of range(8)) publishers.push(await busy.client(first, `back-end-${i}`))
     const single = await quiet.client(first, 'back-end')
-    const { inbox } = first.node!.services.parts
+    const { inbox } = first.node!.dataPlane.parts
     const insert = inbox.insert.bind(inbox)
     let inFlight = 0
     let most = 0
@@ -387,7 +387,7 @@ describe('on a healthy cluster', () => {
   ])('a broadcast to %s sessions waits behind a crowd of connections', async (_kind, session) => {
     const fleet = await fleetOn(it, { session, machines: [first] })
     const backEnd = await fleet.client(first, 'back-end')
-    const { scheduler } = first.node!.services.parts
+    const { scheduler } = first.node!.dataPlane.parts
     const add = scheduler.add.bind(scheduler)
     const behindCrowd: Step[] = []
     vi.spyOn(scheduler, 'isCrowded').mockReturnValue(true)
@@ -439,7 +439,7 @@ describe('on a healthy cluster', () => {
     const fleet = await fleetOn(it, { session: {}, machines: [first] })
     const last = fleet.devices.at(-1)!
     await resolve(last.subscribe('own'))
-    const { table } = first.node!.services.parts
+    const { table } = first.node!.dataPlane.parts
     const published = [viaApi(fleet.tenant, ALL, 'a'), viaApi(fleet.tenant, 'own', 'b')]
     expect(table.broadcasts!.isPending(fleet.tenant)).toBe(true)
     await resolve(Promise.all(published))

@@ -61,7 +61,7 @@ describe('with a publisher on each of two nodes', () => {
       await it.world.run(50)
       return answers.every(({ code }) => code < 0x80)
     }
-    const { lastValues } = first.node!.services.parts.retain as unknown as { lastValues: LastValues }
+    const { lastValues } = first.node!.dataPlane.parts.retain as unknown as { lastValues: LastValues }
     return { it, first, got, a, b, send, step: vi.spyOn(lastValues, 'step') }
   }
   const sendQos0 = (client: ScriptedClient, payload: string) =>

@@ -51,7 +51,7 @@ function holdGates(it: BrokerWorld, held: boolean): Promise<unknown> {
 
 /** Creates the stream `s`, which keeps the messages of the topic `t` for 3 minutes. */
 async function createStream(it: BrokerWorld): Promise<Stream> {
-  const { catalog } = it.up[0]!.node!.services.parts.streams
+  const { catalog } = it.up[0]!.node!.dataPlane.parts.streams
   const definition = { name: 's', filters: ['t'], retentionMs: 180_000, retentionBytes: 1 << 20, partitions: 1 }
   await it.world.resolve(catalog.create({ tenant: acme, ...definition }))
   await it.world.run(2_000)
@@ -59,8 +59,8 @@ async function createStream(it: BrokerWorld): Promise<Stream> {
 }
 
 async function readStream(it: BrokerWorld, stream: Stream, machine = it.up[0]!): Promise<string[]> {
-  const { clock, services } = machine.node!
-  const history = new StreamHistory(services.parts.streams.store, clock)
+  const { clock, dataPlane } = machine.node!
+  const history = new StreamHistory(dataPlane.parts.streams.store, clock)
   const { messages } = await it.world.resolve(history.read(stream, { reverse: false, limit: 10 }, async () => {}))
   return messages.map(({ time }) => time)
 }
@@ -191,8 +191,8 @@ describe.each([1, 3])('on %i nodes', (nodes) => {
     const connector = kafkaConnector({ tenant: acme, partitions: 1, out: [{ filter: 't', topic: 'lake' }] })
     const toRecords = outboundMapping(connector.definition)
     const queues = () => {
-      const { services, settings, clock, events } = it.up.at(-1)!.node!
-      const { parts } = services
+      const { dataPlane, settings, clock, events } = it.up.at(-1)!.node!
+      const { parts } = dataPlane
       const publisher = new ApiPublisher({
         ...parts,
         settings,
@@ -239,14 +239,14 @@ describe.each([1, 3])('on %i nodes', (nodes) => {
       expect((await it.world.resolve(publisher.publish(`$delayed/${seconds}/t`, payload))).code).toBeLessThan(0x80)
     }
     await powerCut(it, 12 * HOUR_MS)
-    const { clock, services } = it.up[0]!.node!
+    const { clock, dataPlane } = it.up[0]!.node!
     const device = await connected(it, it.up[0]!, { id: 'device', ...PERSISTENT_SESSION })
     await it.world.run(dueSeconds * 1_000 - trueMs(it) - 20)
     expect(device.got).toEqual(['during'])
     const listed = []
     let after: string | null = null
     do {
-      const page = await it.world.resolve(services.parts.delayed.list(acme, { filter: null, after, limit: 1 }))
+      const page = await it.world.resolve(dataPlane.parts.delayed.list(acme, { filter: null, after, limit: 1 }))
       listed.push(...page.messages)
       after = page.next
     } while (after !== null)
@@ -290,8 +290,8 @@ test('a message that waits for the quorum after an outage has the time of its ar
   }
   expect((await it.world.resolve(Promise.all(published))).map(({ code }) => code)).toEqual([0, 0, 0])
   await new Events(it).add()
-  const { clock, services } = it.up[0]!.node!
-  const { inboxes } = await it.world.resolve(services.parts.inbox.exporter.page('sessions', acme, null))
+  const { clock, dataPlane } = it.up[0]!.node!
+  const { inboxes } = await it.world.resolve(dataPlane.parts.inbox.exporter.page('sessions', acme, null))
   const times = inboxes[0]!.entries.map(({ entry }) => civilOfTimestamp(clock, entry.message!.timestamp) - sentMs)
   expect(
     times.map((ms) => ms > -600 && ms < trueMs(it) - sentMs + 600),
@@ -309,9 +309,9 @@ test('without a quorum after an outage, stream requests fail instead of waiting'
   it.start(it.machines[0]!)
   await it.world.run(2_000)
   await expect(readStream(it, stream)).rejects.toThrow('Civil time is not yet known')
-  const { clock, services } = it.up[0]!.node!
+  const { clock, dataPlane } = it.up[0]!.node!
   const request = { filter: '$stream/s@earliest' } as FilterRequest
-  const located = locateStream({ clock, streams: services.parts.streams }, acme, request, null, false)
+  const located = locateStream({ clock, streams: dataPlane.parts.streams }, acme, request, null, false)
   expect(await it.world.resolve(located)).toEqual({
     refusal: REASON.SERVER_UNAVAILABLE,
     reason: expect.stringContaining('Civil time is not yet known'),

@@ -11,7 +11,7 @@ const clean: Habits = { filter: '$oshare/g/data', clean: true, window: 10 }
 const long = { tags: 'long' } as const
 
 function hasQueue({ leader }: ConsumerTrial): boolean {
-  return leader.node!.services.parts.routes.groupQueues!.list(tenant).length > 0
+  return leader.node!.dataPlane.parts.routes.groupQueues!.list(tenant).length > 0
 }
 
 async function expectAllDone(trial: ConsumerTrial): Promise<void> {
@@ -91,7 +91,7 @@ test('keeps its backlog for a while after the node of its only worker has died',
 
 test('is created later if that fails, and messages are delivered meanwhile', long, async () => {
   const trial = await ConsumerTrial.start()
-  const { routes } = trial.follower.node!.services.parts
+  const { routes } = trial.follower.node!.dataPlane.parts
   const { createGroupQueue } = routes
   routes.createGroupQueue = () => Promise.reject(new BrokerError('UNAVAILABLE', 'No quorum'))
   await trial.connect('w0', clean)

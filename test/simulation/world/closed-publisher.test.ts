@@ -21,8 +21,8 @@ let tenants = 0
 beforeAll(async () => {
   it = await settle(new BrokerWorld({ seed: 1, nodes: 3 }))
   for (const { node } of it.up) {
-    const { settings, clock, mqtt, services, broker } = node!
-    const publisher = new ApiPublisher({ ...services.parts, settings, clock, packetBytesMax: MIB })
+    const { settings, clock, mqtt, dataPlane, broker } = node!
+    const publisher = new ApiPublisher({ ...dataPlane.parts, settings, clock, packetBytesMax: MIB })
     const parts = { sessions: mqtt.sessions, publisher } as unknown as MqttServiceParts
     broker.cluster.services.serve(MQTT_SERVICE, new MqttServiceServer(parts))
   }
@@ -317,7 +317,7 @@ test("a client's presence does not wait for its backlog", async () => {
 
 test.each([1, 1_000])('reconnecting does not bypass the memory quota, with payloads of %i bytes', async (bytes) => {
   const { tenant, username } = await tenantWith({ publishesPerSecondMax: 0, sessionMemoryBytesMax: MIB })
-  onTestFinished(it.machines[0]!.node!.services.parts.router.calls.hold(tenant, 'c', () => {}))
+  onTestFinished(it.machines[0]!.node!.dataPlane.parts.router.calls.hold(tenant, 'c', () => {}))
   const codes: number[] = []
   while (codes.length < 100 && codes.at(-1) !== 0x97) {
     const client = new ScriptedClient(it, it.machines[0]!)
@@ -341,7 +341,7 @@ test('PUBRELs behind a waiting publish count against the bound of the queue', as
   const { tenant, client } = await tenantWith()
   const pushed = vi.spyOn(ClientQueue.prototype, 'pushRequest')
   onTestFinished(() => pushed.mockRestore())
-  const release = it.machines[0]!.node!.services.parts.router.calls.hold(tenant, 'c', () => {})
+  const release = it.machines[0]!.node!.dataPlane.parts.router.calls.hold(tenant, 'c', () => {})
   const second = await client('c')
   let completed = 0
   second.onPacket = ({ cmd }) => void (cmd === 'pubcomp' && completed++)
@@ -360,10 +360,10 @@ test('a stop refuses the calls that wait for a rate', async () => {
   const { tenant, client } = await tenantWith({ retainSetsPerSecondMax: 1 })
   const watcher = await client('other', { filters: ['#'] })
   const machine = it.machines[2]!
-  const { settings, clock, services } = machine.node!
-  const publisher = new ApiPublisher({ ...services.parts, settings, clock, packetBytesMax: MIB })
+  const { settings, clock, dataPlane } = machine.node!
+  const publisher = new ApiPublisher({ ...dataPlane.parts, settings, clock, packetBytesMax: MIB })
   // A call that has not waited is refused when it arrives, so these first wait for something else.
-  const release = services.parts.router.calls.hold(tenant, 'api\0calls', () => {})
+  const release = dataPlane.parts.router.calls.hold(tenant, 'api\0calls', () => {})
   const outcomes: string[] = []
   for (const payload of numbers(100))
     publisher.publish(tenant, fromMessageJson({ topic: 't', payload, qos: 1, retain: true, clientId: 'api' })).then(

@@ -183,7 +183,7 @@ export class ConsumerTrial {
 
   async queued(id: string): Promise<number> {
     const key = { tenant: TENANT as TenantId, inbox: id as InboxId }
-    return (await this.it.world.resolve(this.leader.node!.services.parts.inbox.head(key)))!.queuedMessages
+    return (await this.it.world.resolve(this.leader.node!.dataPlane.parts.inbox.head(key)))!.queuedMessages
   }
 
   async wait(ms: number): Promise<void> {

@@ -61,7 +61,9 @@ describe('a stated window', () => {
       const batch = isDivided ? 6_000 : 3_000
       const habits = { filter, batch, window: declared ? 65_535 : 6_000 }
       if (declared)
-        await world.resolve(node.services.parts.groups.create(TENANT as TenantId, 'g', { filter: 'data', ...declared }))
+        await world.resolve(
+          node.dataPlane.parts.groups.create(TENANT as TenantId, 'g', { filter: 'data', ...declared }),
+        )
       await trial.register('c', habits)
       if (isDivided) await world.resolve(divide(node, TENANT, filter, 0, 0))
       if (isLive) await trial.connect('c', habits)
@@ -96,7 +98,7 @@ describe('a stated window', () => {
     const { world } = trial.it
     const stream = { name: 's', filters: ['r/#'], retentionMs: 3_600_000, retentionBytes: 1 << 28, partitions: 1 }
     await world.resolve(
-      trial.leader.node!.services.parts.streams.catalog.create({ tenant: TENANT as TenantId, ...stream }),
+      trial.leader.node!.dataPlane.parts.streams.catalog.create({ tenant: TENANT as TenantId, ...stream }),
     )
     const publisher = await connected(trial.it, trial.leader, { id: 'retainer' })
     await world.resolve(

@@ -17,7 +17,7 @@ const upTo = (length: number): number[] => Array.from({ length }, (_, i) => i)
 async function setUp() {
   const trial = await ConsumerTrial.start()
   const { world } = trial.it
-  const inbox = () => trial.it.up[0]!.node!.services.parts.inbox
+  const inbox = () => trial.it.up[0]!.node!.dataPlane.parts.inbox
   const admin = () => new DeadLetterAdmin(inbox().deadLetters, world.clock)
   const source = { key, label: 'rule "split"' }
   const add = (numbers: number[], more: Partial<Parameters<DeadLetterClient['add']>[2]> = {}) => {

@@ -91,7 +91,7 @@ class DelayedCheck {
   }
 
   async #cancelNext(): Promise<void> {
-    const { delayed } = oneOf(this.#it.world.random, this.#it.up).node!.services.parts
+    const { delayed } = oneOf(this.#it.world.random, this.#it.up).node!.dataPlane.parts
     const [next] = (await delayed.list(TENANT as TenantId, { filter: 't/+', after: null, limit: 1 })).messages
     const sent = next && this.sent[Number(next.message.topic.slice(2))]
     if (sent?.state !== 'accepted') return

@@ -27,13 +27,13 @@ async function oneNode() {
   const machine = it.machines[0]!
   it.start(machine)
   await it.untilReady()
-  return { it, world: it.world, machine, node: machine.node!, parts: machine.node!.services.parts }
+  return { it, world: it.world, machine, node: machine.node!, parts: machine.node!.dataPlane.parts }
 }
 
 function publish(machine: Machine, tenant: TenantId, topic: string, payload: string): Promise<number> {
   const fields = { qos: 1, retain: false, properties: NO_BYTES, expirySeconds: NO_EXPIRY, timestamp: 1 } as const
   const message: Message = { ...fields, topic, payload: Buffer.from(payload), publisher: 'api' }
-  return machine.node!.services.parts.router.publish('api', tenant, message)
+  return machine.node!.dataPlane.parts.router.publish('api', tenant, message)
 }
 
 function leaderOf(it: BrokerWorld): Machine {

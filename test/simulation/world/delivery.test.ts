@@ -186,7 +186,7 @@ describe.each(['$share/g/jobs', '$oshare/g/jobs'])('the clean members of %s', (f
   }
 
   function groupMembers({ up }: BrokerWorld): string[][] {
-    const groupsOn = ({ node }: Machine) => node!.services.parts.router.topics.match('acme' as never, 'jobs').groups
+    const groupsOn = ({ node }: Machine) => node!.dataPlane.parts.router.topics.match('acme' as never, 'jobs').groups
     return up.map((machine) => groupsOn(machine).flatMap(({ members }) => members.map(({ kind }) => kind)))
   }
 

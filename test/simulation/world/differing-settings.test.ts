@@ -114,7 +114,7 @@ test('the limits of a stream and a declared group are lowered once all files agr
     const limits = [`streams.s.retentionMs=${days}d`, `groups.g.messagesMax=${days}`]
     for (const machine of machines) reload(machine, 'streams.s.filters=a', 'groups.g.filter=a', ...limits)
     await it.world.run(QUIET_MS)
-    const { streams, groups } = it.machines[0]!.node!.services.parts
+    const { streams, groups } = it.machines[0]!.node!.dataPlane.parts
     const [stream, group] = await it.world.resolve(
       Promise.all([streams.catalog.get(tenant, 's'), groups.get(tenant, 'g')]),
     )
@@ -132,7 +132,7 @@ test('a group keeps `refuse` and its limit until every file sets weaker ones', a
   const after = async (machines: Machine[], ...options: string[]) => {
     for (const machine of machines) reload(machine, ...['filter=a', ...options].map((text) => `groups.g.${text}`))
     await it.world.run(QUIET_MS)
-    const group = await it.world.resolve(machines[0]!.node!.services.parts.groups.get('default' as TenantId, 'g'))
+    const group = await it.world.resolve(machines[0]!.node!.dataPlane.parts.groups.get('default' as TenantId, 'g'))
     return [group.dropPolicy, group.messagesMax]
   }
   const weaker = ['dropPolicy=oldest', 'messagesMax=10']

@@ -21,7 +21,7 @@ export function checkDisk({ name, node, process, disk }: Machine): string | null
     }),
   })
   if (damages.length > 0) return damages[0]!
-  const { inbox, dist, retain } = node!.services.parts
+  const { inbox, dist, retain } = node!.dataPlane.parts
   const { sessions, attached, queuedMessages: queued, queuedBytes } = inbox.stats()
   const { topics: retained, bytes: retainedBytes } = retain.stats()
   const told = { sessions, attached, queued, queuedBytes, routes: dist.stats().routes, retained, retainedBytes }

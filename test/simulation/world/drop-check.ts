@@ -113,7 +113,7 @@ async function prepare(it: BrokerWorld, scenario: Scenario): Promise<void> {
       dropPolicy: queueDropPolicy,
       ...declared,
     }
-    await it.world.resolve(it.up[0]!.node!.services.parts.groups.create(TENANT, groupOf(queue), definition))
+    await it.world.resolve(it.up[0]!.node!.dataPlane.parts.groups.create(TENANT, groupOf(queue), definition))
   }
 }
 
@@ -131,14 +131,14 @@ function recordMoves(it: BrokerWorld): (clientId: string, atMs: number) => boole
 async function deadLettersOf({ up }: BrokerWorld, queue: QueuePlan): Promise<string[]> {
   const group = { tenant: TENANT, group: groupOf(queue), filter: filterOf(PREFIX), ordered: false }
   const page = await up[0]!
-    .node!.services.parts.inbox.deadLetters.list(groupSource(group).key, { after: 0, limit: 1_000 })
+    .node!.dataPlane.parts.inbox.deadLetters.list(groupSource(group).key, { after: 0, limit: 1_000 })
     .catch(() => null)
   return page?.entries.map(({ message }) => idOf({ payload: Buffer.from(message!.payload) })) ?? []
 }
 
 /** Describes a queue that still stores messages. */
 async function findBacklog({ world, up }: BrokerWorld): Promise<string | undefined> {
-  const listed = up[0]!.node!.services.parts.inbox.queues.list(TENANT, { kind: null, sort: 'messages', limit: 1 })
+  const listed = up[0]!.node!.dataPlane.parts.inbox.queues.list(TENANT, { kind: null, sort: 'messages', limit: 1 })
   const described = listed.then(
     ({ queues: [deepest] }) =>
       deepest?.messages ? `stuck: ${deepest.name} keeps ${deepest.messages} messages` : undefined,

@@ -33,7 +33,7 @@ async function oldNode(settings: string[] = []) {
     await it.world.run(5_000)
   }
   const configure = (sections: Partial<Config>) => machine.node!.reload({ ...machine.config, ...sections })
-  return { configure, log, world: it.world, parts: () => machine.node!.services.parts, restart }
+  return { configure, log, world: it.world, parts: () => machine.node!.dataPlane.parts, restart }
 }
 
 test('a stream that was given only an age has no size limit, also if it is older than that rule', async () => {

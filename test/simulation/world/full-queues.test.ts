@@ -66,7 +66,7 @@ async function publish(client: ScriptedClient, payloads: string[], qos: 1 | 2 = 
 async function counts(): Promise<[queued: number, dropped: number]> {
   await wait(100)
   const head = await it.world.resolve(
-    it.up[0]!.node!.services.parts.inbox.head({ tenant, inbox: 'consumer' as InboxId }),
+    it.up[0]!.node!.dataPlane.parts.inbox.head({ tenant, inbox: 'consumer' as InboxId }),
   )
   return [head!.queuedMessages, head!.droppedMessages!]
 }

@@ -65,7 +65,7 @@ test.each(['none', 'publisher'])(
   'a declared group with the key %s keeps a job that fits no member',
   async (orderKey) => {
     const { world } = trial.it
-    const { parts } = trial.leader.node!.services
+    const { parts } = trial.leader.node!.dataPlane
     const group = { tenant: TENANT as TenantId, group: orderKey, filter: orderKey, ordered: false }
     await world.resolve(parts.groups.create(group.tenant, orderKey, { filter: orderKey, orderKey }))
     const member = await connected(trial.it, trial.follower, { id: orderKey, properties: { maximumPacketSize: 100 } })

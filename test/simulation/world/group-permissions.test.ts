@@ -43,7 +43,7 @@ beforeAll(async () => {
 
 async function setUp(jobs: number, settings: object) {
   const { world } = it
-  const { parts } = it.up[0]!.node!.services
+  const { parts } = it.up[0]!.node!.dataPlane
   const name = `g${groups++}`
   const filter = `${name}/#`
   await world.resolve(parts.groups.create(tenant, name, { filter, ...settings }))

@@ -30,7 +30,7 @@ test('neither a change nor idling visits the streams and groups of other tenants
   const it = new BrokerWorld({ seed: 1, nodes: 1 })
   it.start(it.machines[0]!)
   await it.untilReady()
-  const { streams, groups } = it.up[0]!.node!.services.parts
+  const { streams, groups } = it.up[0]!.node!.dataPlane.parts
   streams.catalog.configure({})
   groups.configure({})
   const define = async (index: number) => {
@@ -56,7 +56,7 @@ test('the periodic check of members visits an unused group only once', { tags: '
   const it = new BrokerWorld({ seed: 1, nodes: 1 })
   it.start(it.machines[0]!)
   await it.untilReady()
-  const { groups } = it.up[0]!.node!.services.parts
+  const { groups } = it.up[0]!.node!.dataPlane.parts
   // This leaves out the catalog's own rounds, which change a fixed number of groups.
   const list = vi.spyOn(CatalogCopy.prototype, 'list').mockReturnValue([])
   onTestFinished(() => list.mockRestore())

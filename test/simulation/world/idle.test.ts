@@ -105,7 +105,7 @@ test('no periodic work visits the partitions of empty streams', async () => {
   it.start(machine)
   await it.untilReady()
   await until(it, () => machine.node!.ranges.meta.state.isOpen('streams'))
-  const { catalog } = machine.node!.services.parts.streams
+  const { catalog } = machine.node!.dataPlane.parts.streams
   const definition = { tenant: TENANT, name: 's', filters: ['s/#'], partitions: 64 }
   await it.world.resolve(catalog.create({ ...definition, retentionMs: 60_000, retentionBytes: 2 ** 30 }))
   await it.world.run(2_000)

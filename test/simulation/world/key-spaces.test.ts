@@ -30,7 +30,7 @@ const spaceOf = ({ node }: Machine) => node!.ranges.keySpace(NAME)
 const led = ({ up }: BrokerWorld) => up.flatMap(({ node }) => node!.ranges.led(NAME))
 const replicas = ({ up }: BrokerWorld) =>
   up.flatMap(({ node }) => node!.ranges.store.ranges().filter(({ descriptor }) => descriptor.service === NAME))
-const isHealthy = ({ up }: BrokerWorld) => up.every(({ node }) => node!.services.health().reasons.length === 0)
+const isHealthy = ({ up }: BrokerWorld) => up.every(({ node }) => node!.dataPlane.health().reasons.length === 0)
 
 async function append(machine: Machine, key: string, word: string): Promise<void> {
   const client = clients.get(machine.node!.ranges)!

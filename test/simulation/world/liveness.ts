@@ -56,7 +56,7 @@ export class LivenessWatch {
       for (const { descriptor, leads, term } of node.ranges.store.ranges()) {
         if (leads) this.#leaders.set(descriptor.id, { node, term })
       }
-      const { selfFenced, leaseClosed } = node.services.parts.inbox.stats()
+      const { selfFenced, leaseClosed } = node.dataPlane.parts.inbox.stats()
       if (selfFenced + leaseClosed > 0 && !this.#fenced.has(node)) {
         this.#fenced.add(node)
         this.#record(`${node.machine.name} was fenced, or lost its lease`)

@@ -14,7 +14,7 @@ test('sessions expire no faster than their routes are removed', async () => {
   const subscriptions = Array.from({ length: ROUTE_REMOVALS_MAX }, (_, i) => ({ topic: `t/${i}`, qos: 1 as const }))
   gateway.send({ cmd: 'subscribe', messageId: 1, subscriptions })
   await it.world.run(3_000)
-  const { dist } = machine.node!.services.parts
+  const { dist } = machine.node!.dataPlane.parts
   expect(dist.stats().routes).toBe(ROUTE_REMOVALS_MAX + 1)
 
   // The removals wait, as they would for a slow leader of the routes.
@@ -22,7 +22,7 @@ test('sessions expire no faster than their routes are removed', async () => {
   const held = new Promise<void>((resolve) => (proceed = resolve))
   const ended: string[] = []
   for (const { node } of it.up) {
-    const { routes } = node!.services.parts
+    const { routes } = node!.dataPlane.parts
     const removeEnded = routes.removeEnded.bind(routes)
     vi.spyOn(routes, 'removeEnded').mockImplementation((key, ...rest) => {
       ended.push(key.inbox)

@@ -112,7 +112,7 @@ async function expectToServe(it: BrokerWorld, serving: Machine[], meanwhile = as
   expect(readyOf(it.machines)).toEqual(namesOf(serving))
 
   it.heal()
-  await until(it, () => it.up.every(({ node }) => node!.services.health().reasons.length === 0))
+  await until(it, () => it.up.every(({ node }) => node!.dataPlane.health().reasons.length === 0))
   const queue = await connected(it, others[0]!, backEnd)
   const states = await connected(it, others[0]!, { id: 'states', filters: ['up/state/#'], ...loginOf('old') })
   const owed = [...devices.owed, ...others.map(({ name }) => `will of resident-${name}`)]

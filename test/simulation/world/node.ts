@@ -166,8 +166,8 @@ export class Node {
     return this.broker.ranges
   }
 
-  get services() {
-    return this.broker.services
+  get dataPlane() {
+    return this.broker.dataPlane
   }
 
   get settings() {
@@ -191,7 +191,7 @@ export class Node {
   }
 
   get ready(): boolean {
-    return this.isListening && this.gossip.cluster !== null && this.services.health().ready
+    return this.isListening && this.gossip.cluster !== null && this.dataPlane.health().ready
   }
 
   /** Replaces the section `tenants` of the machine's configuration, and reloads it. */

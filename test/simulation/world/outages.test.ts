@@ -50,7 +50,7 @@ class Site {
 
   static async start({ version = 5, receiveMaximum: window, ...settings }: Variant, silenceSeconds = 60) {
     const trial = await ConsumerTrial.start(1, { groupSilenceSecondsMax: silenceSeconds })
-    const { groups } = trial.leader.node!.services.parts
+    const { groups } = trial.leader.node!.dataPlane.parts
     await trial.it.world.resolve(groups.create(GROUP.tenant, 'jobs', { filter: GROUP.filter, ...settings }))
     return new Site(trial, { filter: FILTER, clean: true, version, ...(window && { window }) })
   }
@@ -114,7 +114,7 @@ class Site {
 
   async dead(): Promise<number[]> {
     const { world, up } = this.trial.it
-    const admin = new DeadLetterAdmin(up[0]!.node!.services.parts.inbox.deadLetters, world.clock)
+    const admin = new DeadLetterAdmin(up[0]!.node!.dataPlane.parts.inbox.deadLetters, world.clock)
     const { deadLetters } = await world.resolve(admin.list(groupSource(GROUP), { after: 0, limit: 1_000 }, true))
     return deadLetters.map(({ message }) => Number(message.payload))
   }
@@ -166,7 +166,7 @@ describe('workers that exit', () => {
     await site.recover(10)
     site.isDown = true
     await site.trial.it.world.resolve(
-      new DeadLetterAdmin(it.up[0]!.node!.services.parts.inbox.deadLetters, it.world.clock).retry(
+      new DeadLetterAdmin(it.up[0]!.node!.dataPlane.parts.inbox.deadLetters, it.world.clock).retry(
         groupSource(GROUP),
         null,
       ),
@@ -228,7 +228,7 @@ describe('bad jobs in a row', () => {
   test('without another job pause the group, until the pause is turned off', async () => {
     const site = await Site.start({ attemptsMax: 1 })
     const { world } = site.trial.it
-    const { groups, inbox } = site.trial.leader.node!.services.parts
+    const { groups, inbox } = site.trial.leader.node!.dataPlane.parts
     const report = () => world.resolve(inbox.queues.report({ tenant: GROUP.tenant, inbox: groupInbox(GROUP) }))
     site.isBad = () => true
     site.restartMs = 100

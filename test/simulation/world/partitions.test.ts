@@ -89,7 +89,7 @@ class Group {
 
   report(partition = 0) {
     const key = parseStart(partitionKey(this.tenant, this.name, partition))
-    return it.world.resolve(it.up[0]!.node!.services.parts.inbox.queues.report(key))
+    return it.world.resolve(it.up[0]!.node!.dataPlane.parts.inbox.queues.report(key))
   }
 
   /** Returns the numbers that have arrived on each topic. */
@@ -195,7 +195,7 @@ test('a restore that is interrupted and repeated adds only what no partition has
   await group.intoFour()
   member.leave('disconnect')
   await it.world.resolve(group.publish(await group.devices(16), 0, 3))
-  const { exporter, restorer, queues } = it.up[0]!.node!.services.parts.inbox
+  const { exporter, restorer, queues } = it.up[0]!.node!.dataPlane.parts.inbox
   const entries: RestoredEntry[] = []
   let position: ExportPosition | null = null
   do {

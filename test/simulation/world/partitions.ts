@@ -18,7 +18,7 @@ export function partitionKey(tenant: string, queue: string, partition = 0): Buff
 
 /** Divides one partition with the shipped steps, without waiting for load. */
 export function divide(node: Node, tenant: string, queue: string, partition: number, depth: number): Promise<void> {
-  return node.services.parts.inbox.divider.divide(nameOf(partitionKey(tenant, queue, partition)), depth)
+  return node.dataPlane.parts.inbox.divider.divide(nameOf(partitionKey(tenant, queue, partition)), depth)
 }
 
 /** Divides a random partition, and often gives the new one a range of its own. */
@@ -27,7 +27,7 @@ export async function divideAnyGroup(it: BrokerWorld, { node }: Machine): Promis
   const { random } = it.world
   const groups: [TenantId, WholeQueue][] = []
   for (const tenant of TENANTS) {
-    const { queues } = await node.services.parts.inbox.queues.list(tenant, {
+    const { queues } = await node.dataPlane.parts.inbox.queues.list(tenant, {
       kind: 'group',
       sort: 'messages',
       limit: 20,

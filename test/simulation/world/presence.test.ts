@@ -35,7 +35,7 @@ async function single(settings: Partial<TenantSettings> = {}) {
   const watcher = await connected(it, machine, { id: 'watcher', filters: [ALL] })
   const retained = async (id: string): Promise<PresenceState | null> => {
     await it.world.run(500)
-    const message = await it.world.resolve(machine.node!.services.parts.retain.get(tenant, presenceTopic(id)))
+    const message = await it.world.resolve(machine.node!.dataPlane.parts.retain.get(tenant, presenceTopic(id)))
     return message && JSON.parse(Buffer.from(message.payload).toString())
   }
   return { it, world: it.world, machine, watcher, retained }
@@ -74,7 +74,7 @@ test('versions rise through every way of leaving, and after the offline state ha
   await arrive({ keepalive: 1 })
   await world.run(3_000)
   await arrive(PERSISTENT_SESSION)
-  await world.resolve(machine.node!.services.parts.inbox.remove({ tenant, inbox: 'd' as InboxId }))
+  await world.resolve(machine.node!.dataPlane.parts.inbox.remove({ tenant, inbox: 'd' as InboxId }))
   await world.run(500)
   ;(await arrive()).leave('cut')
   await world.run(58_000)
@@ -178,7 +178,7 @@ test('clients, wills, refused logins and clearing retained messages change no st
   const { it, world, machine, watcher, retained } = await single()
   await connected(it, machine, { id: 'd' })
   const before = await retained('d')
-  const { inbox, retain, router } = machine.node!.services.parts
+  const { inbox, retain, router } = machine.node!.dataPlane.parts
   const forger = await connected(it, machine, { id: 'forger' })
   expect((await world.resolve(forger.publish('$presence/d', '', { retain: true }))).code).toBe(REASON.NOT_AUTHORIZED)
   expect((await world.resolve(forger.publish('$delayed/1/$presence/d', 'x'))).code).toBe(REASON.TOPIC_NAME_INVALID)
@@ -196,7 +196,7 @@ test('clients, wills, refused logins and clearing retained messages change no st
 
 test('the prefix is ordinary while presence is off, and turning it on also stops what was accepted before', async () => {
   const { it, world, machine, watcher } = await single({ presence: false })
-  const { retain, router } = machine.node!.services.parts
+  const { retain, router } = machine.node!.dataPlane.parts
   const topic = '$presence/d'
   const will = { topic, payload: Buffer.from('will'), qos: 1, retain: true } as const
   ;(await connected(it, machine, { id: 'first', will })).leave('cut')
@@ -223,7 +223,7 @@ test('the prefix is ordinary while presence is off, and turning it on also stops
 
 test('an ordinary retained message is never listed as a state, and a state replaces it even if it is newer', async () => {
   const { it, world, machine, watcher } = await single()
-  const { retain, router } = machine.node!.services.parts
+  const { retain, router } = machine.node!.dataPlane.parts
   const admin = new PresenceAdmin({
     retain,
     settings: machine.node!.settings,
@@ -337,7 +337,7 @@ test('an excluded clean client writes nothing, and connects without a quorum', a
   const it = await settledCluster(1, 3)
   await configure(it, { presence: true, presenceClientIds: ['meter-*'] })
   const machine = it.machines[0]!
-  const attach = vi.spyOn(machine.node!.services.parts.inbox, 'attach')
+  const attach = vi.spyOn(machine.node!.dataPlane.parts.inbox, 'attach')
   await connected(it, machine, { id: 'script' })
   expect(attach).not.toHaveBeenCalled()
   await connected(it, machine, { id: 'meter-1' })
@@ -353,7 +353,7 @@ test('a state is published even if its leader has not learned a wider pattern ye
   const leader = it.machines.find(({ node }) => node!.ranges.led('inbox').length > 0)!
   const other = it.machines.find((machine) => machine !== leader)!
   const narrow = { presence: true, presenceClientIds: ['meter-*'] }
-  const stored = () => it.world.resolve(other.node!.services.parts.retain.get(tenant, '$presence/pump'))
+  const stored = () => it.world.resolve(other.node!.dataPlane.parts.retain.get(tenant, '$presence/pump'))
   await configure(it, { presence: true })
   leader.node!.settings.set(tenant, narrow)
   await connected(it, other, { id: 'pump' })

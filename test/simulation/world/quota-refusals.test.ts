@@ -18,7 +18,7 @@ beforeAll(async () => {
 })
 
 const range = (length: number) => Array.from({ length }, (_, i) => i)
-const partsOf = (index: number) => it.machines[index]!.node!.services.parts
+const partsOf = (index: number) => it.machines[index]!.node!.dataPlane.parts
 const resolve = <Result>(promise: Promise<Result>): Promise<Result> => it.world.resolve(promise)
 const RETAIN = { retain: true }
 

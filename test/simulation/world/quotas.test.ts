@@ -22,7 +22,7 @@ beforeAll(async () => {
 
 const range = (length: number) => Array.from({ length }, (_, i) => i)
 const at = (index: number) => it.machines[index % 3]!
-const partsOf = (index: number) => at(index).node!.services.parts
+const partsOf = (index: number) => at(index).node!.dataPlane.parts
 const resolve = <Result>(promise: Promise<Result>): Promise<Result> => it.world.resolve(promise)
 
 const KIB = 1024

@@ -28,7 +28,7 @@ test.each([
   ['queue', 'stream'],
 ] as const)('stalled consumers of a %s do not starve that of a %s', async (stalledKind, fastKind) => {
   const trial = await ConsumerTrial.start(APART_MS)
-  const { catalog } = trial.leader.node!.services.parts.streams
+  const { catalog } = trial.leader.node!.dataPlane.parts.streams
   for (const name of ['data', 'images']) {
     const stream = { name, filters: [name], retentionMs: 3_600_000, retentionBytes: 1 << 28, partitions: 1 }
     await trial.it.world.resolve(catalog.create({ tenant: TENANT as TenantId, ...stream }))

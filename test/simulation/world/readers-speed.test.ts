@@ -54,9 +54,9 @@ async function expectOwnSpeed(): Promise<void> {
 }
 
 function queuesOn({ node }: Machine): InboxConnectorQueues {
-  const { services, settings, clock, events } = node!
-  const publisher = new ApiPublisher({ ...services.parts, settings, clock, packetBytesMax: 1_024 })
-  return new InboxConnectorQueues({ ...services.parts, publisher, events, clock, random: trial.it.world.random })
+  const { dataPlane, settings, clock, events } = node!
+  const publisher = new ApiPublisher({ ...dataPlane.parts, settings, clock, packetBytesMax: 1_024 })
+  return new InboxConnectorQueues({ ...dataPlane.parts, publisher, events, clock, random: trial.it.world.random })
 }
 
 async function createConnector(options: object): Promise<Connector> {
@@ -94,7 +94,7 @@ describe.each([1, 40])('with nodes %i ms apart', (apartMs) => {
   beforeAll(async () => {
     trial = await ConsumerTrial.start(apartMs)
     const stream = { name: 's', filters: ['r/#'], retentionMs: 3_600_000, retentionBytes: 1 << 28, partitions: 1 }
-    await trial.it.world.resolve(trial.leader.node!.services.parts.streams.catalog.create({ tenant, ...stream }))
+    await trial.it.world.resolve(trial.leader.node!.dataPlane.parts.streams.catalog.create({ tenant, ...stream }))
     for (const size of batches) backlogs.set(size, await createConnector({ out: [{ filter: 'r/#' }] }))
     await retain('r', COUNT, 1_000)
   })

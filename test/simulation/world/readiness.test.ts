@@ -6,7 +6,7 @@ import { settle, settledCluster, votersFor } from './settled-cluster.ts'
 import { until } from './spread-cluster.ts'
 import { BrokerWorld } from './world.ts'
 
-const healthOf = ({ node }: Machine) => node!.services.health()
+const healthOf = ({ node }: Machine) => node!.dataPlane.health()
 const textOf = (machine: Machine) =>
   healthOf(machine)
     .reasons.map(({ message }) => message)

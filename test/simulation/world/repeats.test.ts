@@ -47,7 +47,7 @@ async function retransmitAfterKill({ it, world, machines }: Awaited<ReturnType<t
   first.line.stop()
   for (const payload of payloads(10)) void first.publish('t', payload, { qos: 2 })
   await world.run(1_000)
-  const pass = vi.spyOn(machines[0].node!.services.parts.router, 'pass').mockReturnValue(null)
+  const pass = vi.spyOn(machines[0].node!.dataPlane.parts.router, 'pass').mockReturnValue(null)
   for (const payload of payloads(20).slice(10)) void first.publish('t', payload, { qos: 2 })
   await world.runUntil(() => pass.mock.calls.length === 10, 5_000)
   it.kill(machines[0])
@@ -89,7 +89,7 @@ describe('a receiver without a queue gets once', () => {
     const leader = machines.find(({ node }) => node!.ranges.led('delayed').length > 0)!
     const [here, there] = machines.filter((machine) => machine !== leader) as [Machine, Machine]
     const expectEach = await receivers(here, there)
-    const { router } = leader.node!.services.parts
+    const { router } = leader.node!.dataPlane.parts
     const publish = router.publish.bind(router)
     let routed = 0
     vi.spyOn(router, 'publish').mockImplementation(async (...call) => {

@@ -88,7 +88,7 @@ async function start(trial: Trial) {
   const operator = await connected(it, voters[0]!, { id: 'operator', keepalive: 0 })
   for (const { budget, node, process } of it.up) {
     Object.assign(budget!.costs, slowedBy(SLOWDOWN))
-    const { inbox } = node!.services.parts
+    const { inbox } = node!.dataPlane.parts
     const insert = inbox.insert.bind(inbox)
     inbox.insert = (...args) => {
       process.loop!.spend(ROUTE_MS)
@@ -100,13 +100,13 @@ async function start(trial: Trial) {
   let hasHeld = false
   const queued = async () => {
     const key = { tenant: TENANT as TenantId, inbox: 'back-end' as InboxId }
-    return (await world.resolve(voters[0]!.node!.services.parts.inbox.head(key)))!.queuedMessages
+    return (await world.resolve(voters[0]!.node!.dataPlane.parts.inbox.head(key)))!.queuedMessages
   }
   /** Sends a command at QoS 0, and runs until every reply is acknowledged to its device. */
   const command = async () => {
     operator.send({ cmd: 'publish', topic: 'command', payload: String(++commands), qos: 0, retain: false, dup: false })
     await until(it, () => {
-      hasHeld ||= it.up.some(({ node }) => node!.services.parts.inbox.fullQueues.watches(TENANT as TenantId))
+      hasHeld ||= it.up.some(({ node }) => node!.dataPlane.parts.inbox.fullQueues.watches(TENANT as TenantId))
       return counts.acknowledged + counts.refused === commands * devices * replies
     })
     expect(counts.refused).toBe(0)

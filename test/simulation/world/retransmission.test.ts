@@ -14,7 +14,7 @@ async function afterRefusal(qos: 1 | 2, { received }: { received: boolean }) {
   const subscriber = await connected(it, machines[1]!, { id: 's', ...PERSISTENT_SESSION })
   await world.resolve(subscriber.subscribe('t', 2))
   const publisher = await connected(it, machines[0]!, { id: 'p', ...PERSISTENT_SESSION })
-  vi.spyOn(machines[0]!.node!.services.parts.inbox, 'insert').mockImplementationOnce((_tenant, _insert, done) => {
+  vi.spyOn(machines[0]!.node!.dataPlane.parts.inbox, 'insert').mockImplementationOnce((_tenant, _insert, done) => {
     done(new BrokerError('NO_QUORUM', 'No quorum'), null)
   })
   if (!received) publisher.line.stop()
@@ -80,7 +80,7 @@ test('a refused QoS 2 retransmission frees its packet id for the next message', 
 
   const after = await connected(it, machine!, { id: 'p', ...PERSISTENT_SESSION })
   storeRouted.mockRestore()
-  const { dist } = machine!.node!.services.parts
+  const { dist } = machine!.node!.dataPlane.parts
   const hasMatchLease = vi.spyOn(dist, 'hasMatchLease').mockReturnValue(false)
   vi.spyOn(dist, 'awaitMatchLease').mockImplementationOnce((_tenant, _bytes, done) => {
     done(new BrokerError('NO_QUORUM', 'No match lease'))

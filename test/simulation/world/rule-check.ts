@@ -95,6 +95,6 @@ function callAs(it: BrokerWorld, origin: 'api' | 'connector'): Call {
     const timestamp = node.clock.hlc.next(node.clock.now())
     const plain = { retain: false, properties: NO_BYTES, expirySeconds: NO_EXPIRY, publisher: origin }
     const message: Message = { ...plain, topic, qos, timestamp, payload: Buffer.from(payload) }
-    await node.services.parts.router.publish(origin, TENANT, message)
+    await node.dataPlane.parts.router.publish(origin, TENANT, message)
   }
 }

@@ -49,10 +49,10 @@ export class ScaleCounts {
     return totals
   }
 
-  #watch({ ranges: { store }, services, machine }: Node): void {
+  #watch({ ranges: { store }, dataPlane, machine }: Node): void {
     const note = (what: string) =>
       this.actions.push(`${(this.#it.world.elapsedMs / 1_000).toFixed(1)} s: ${machine.name}: ${what}`)
-    const { divider } = services.parts.inbox
+    const { divider } = dataPlane.parts.inbox
     const divide = divider.divide.bind(divider)
     divider.divide = (name, depth) => {
       note(`divide at depth ${depth}`)

@@ -180,7 +180,7 @@ test.each(fewerInCi([1, 3]))('the sessions of an earlier release lose its defaul
 
   const expiryOf = async (id: string, tenant: string = TENANT) => {
     const key = { tenant: tenant as TenantId, inbox: id as InboxId }
-    return (await it.world.resolve(it.machines[0]!.node!.services.parts.inbox.head(key)))!.expirySeconds
+    return (await it.world.resolve(it.machines[0]!.node!.dataPlane.parts.inbox.head(key)))!.expirySeconds
   }
   expect([await expiryOf('days'), await expiryOf('week'), await expiryOf('capped', 'capped')]).toEqual([
     3 * DAY,

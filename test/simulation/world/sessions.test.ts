@@ -89,7 +89,7 @@ describe('a session expires by its interval', () => {
   /** Checks that the sessions are gone, together with their queues and routes. */
   async function expectGone(it: BrokerWorld, probe: ScriptedClient): Promise<void> {
     expect(stored(it)).toBe(0)
-    expect(it.up.map(({ node }) => node!.services.parts.dist.stats().routes)).toEqual(it.up.map(() => 0))
+    expect(it.up.map(({ node }) => node!.dataPlane.parts.dist.stats().routes)).toEqual(it.up.map(() => 0))
     for (const id of THIRDS) {
       expect(await it.world.resolve(probe.publish(id, 'x'))).toMatchObject({ code: NO_SUBSCRIBERS })
       const caller = new ScriptedClient(it, it.up[0]!)
@@ -99,7 +99,7 @@ describe('a session expires by its interval', () => {
     }
   }
 
-  const stored = ({ up }: BrokerWorld) => up.reduce((sum, { node }) => sum + node!.services.stored().inbox.sessions, 0)
+  const stored = ({ up }: BrokerWorld) => up.reduce((sum, { node }) => sum + node!.dataPlane.stored().inbox.sessions, 0)
 
   test('from the time that its dead node is fenced', async () => {
     const it = await spreadCluster(2)

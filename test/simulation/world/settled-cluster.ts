@@ -1,5 +1,5 @@
 import type { RuleText } from '../../../src/kv/balance/index.ts'
-import { serviceRules } from '../../../src/kv/balance/rules.ts'
+import { keySpaceRules } from '../../../src/kv/balance/rules.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import type { Machine } from './node.ts'
 import { balancerAdminOf, setRule, until, votersOf } from './spread-cluster.ts'
@@ -28,7 +28,7 @@ export async function settle(it: BrokerWorld, rules: readonly RuleText[] = [], r
   const isSettled = () => {
     const { ranges } = it.machines[0]!.node!
     const isReplicated = ({ descriptor }: { descriptor: RangeDescriptor }) =>
-      votersOf(descriptor).length === (count >= 5 ? serviceRules(ranges.rules(), descriptor.service).voters : 3)
+      votersOf(descriptor).length === (count >= 5 ? keySpaceRules(ranges.rules(), descriptor.service).voters : 3)
     const heard = ranges.storeReports.ranges()
     const isQuiet = heard.every(({ changedForMs, ledForMs }) => Math.min(changedForMs, ledForMs) > 1_500)
     const hasPlans = balancerAdminOf(it.machines[0]!.node!).list().plan.length > 0

@@ -1,6 +1,6 @@
 /** A stopping node meets its timeout whatever the other nodes do, and leaves no leadership or will behind. */
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import type { ServiceName } from '../../../src/kv/range/coprocessor.ts'
+import type { KeySpaceName } from '../../../src/kv/range/coprocessor.ts'
 import { Wills } from '../../../src/node/wills.ts'
 import { slowedBy } from './budget.ts'
 import { type Machine, STOP_SECONDS_MAX } from './node.ts'
@@ -17,7 +17,7 @@ async function cluster() {
   const it = await settle(new BrokerWorld({ seed: 1, nodes: 3, costs: slowedBy(0) }))
   const leader = it.machines.find(({ node }) => node!.ranges.led('inbox').length > 0)!
   const [follower, other] = it.machines.filter((machine) => machine !== leader) as [Machine, Machine]
-  const transfer = (to: Machine, service: ServiceName = 'inbox') => {
+  const transfer = (to: Machine, service: KeySpaceName = 'inbox') => {
     const { ranges } = it.machines.find(({ node }) => node!.ranges.led(service).length > 0)!.node!
     return it.world.resolve(ranges.store.transfer(ranges.led(service)[0]!.id, to.hostId))
   }

@@ -38,8 +38,8 @@ async function cluster() {
     const services = {
       auth: node!.broker.plugins.auth,
       clock: node!.clock,
-      inbox: node!.services.parts.inbox,
-      table: node!.services.parts.table,
+      inbox: node!.dataPlane.parts.inbox,
+      table: node!.dataPlane.parts.table,
       settings: node!.settings,
       admission: {
         enter: () => ({}),

@@ -116,7 +116,7 @@ class Scene {
   }
 }
 
-const healthOf = ({ node }: Machine) => node!.services.health()
+const healthOf = ({ node }: Machine) => node!.dataPlane.health()
 const leadsAny = ({ node }: Machine): boolean => node!.ranges.store.ranges().some(({ leads }) => leads)
 
 test.each(
@@ -155,7 +155,7 @@ test('a withdrawn node refuses publishes that others would have to wait for, and
   await it.world.run(2_000)
   const { matchLeases } = victim.node!.ranges
   const hasLease = (): boolean => matchLeases.spans().every(({ untilMs }) => untilMs > matchLeases.now())
-  const { router, hlc } = victim.node!.services.parts
+  const { router, hlc } = victim.node!.dataPlane.parts
   const messageOf = (fields: Partial<Message>): Message => {
     const plain = { qos: 0, retain: false, properties: NO_BYTES, expirySeconds: NO_EXPIRY, publisher: '' } as const
     return { topic: 'state', payload: Buffer.from('x'), timestamp: hlc.next(it.world.clock.now()), ...plain, ...fields }

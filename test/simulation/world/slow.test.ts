@@ -147,7 +147,7 @@ test('when the leader is killed and the election is slow, the clients of the oth
   const pending = await publishFor(rest, 9_000)
   for (const device of survivors) device.send({ cmd: 'pingreq' })
   await it.world.run(1_000)
-  expect(it.up.map(({ node }) => node!.services.parts.inbox.stats().leasesHeld)).toEqual([0, 0])
+  expect(it.up.map(({ node }) => node!.dataPlane.parts.inbox.stats().leasesHeld)).toEqual([0, 0])
   expect(survivors.map(({ pingResponses }) => pingResponses)).toEqual(survivors.map(() => 1))
   await it.world.run(6_000)
   for (const end of ends) end()

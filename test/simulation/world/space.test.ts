@@ -23,7 +23,7 @@ let tenants = 0
 /** The space on the small disk above the level at which it rejects all writes. */
 let spareBytes: () => number = () => 3 * RESERVE
 
-const partsOf = (index: number) => it.machines[index]!.node!.services.parts
+const partsOf = (index: number) => it.machines[index]!.node!.dataPlane.parts
 const resolve = <Result>(promise: Promise<Result>): Promise<Result> => it.world.resolve(promise)
 
 beforeAll(async () => {
@@ -116,7 +116,7 @@ test('a forgotten session stops its topics, while smaller queues and other tenan
   await own.offline('device', 'commands')
   await other.offline('device', '#')
   const backEnd = await own.client(2, 'back-end', { ...PERSISTENT_SESSION, filters: ['meters/#', 'orders'] })
-  const storedBytes = () => it.machines[2]!.node!.services.storedByTenant('replicas').sessions.count(null, 'bytes')
+  const storedBytes = () => it.machines[2]!.node!.dataPlane.storedByTenant('replicas').sessions.count(null, 'bytes')
   spareBytes = () => 3 * RESERVE - storedBytes()
 
   let accepted = 0

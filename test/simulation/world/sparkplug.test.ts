@@ -25,7 +25,7 @@ function send(edge: ScriptedClient, topic: string, payload: string): void {
 }
 
 async function certificate(it: BrokerWorld, { node }: Machine): Promise<string> {
-  const stored = node!.services.parts.retain.get(TENANT as TenantId, `$sparkplug/certificates/${NBIRTH}`)
+  const stored = node!.dataPlane.parts.retain.get(TENANT as TenantId, `$sparkplug/certificates/${NBIRTH}`)
   return Buffer.from((await it.world.resolve(stored))?.payload ?? []).toString()
 }
 

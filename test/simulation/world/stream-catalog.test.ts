@@ -25,7 +25,7 @@ beforeAll(async () => {
 afterEach(() => void vi.restoreAllMocks())
 
 const at = (index: number): Machine => it.machines[index]!
-const partsOf = (index: number) => at(index).node!.services.parts
+const partsOf = (index: number) => at(index).node!.dataPlane.parts
 const catalogOf = (index: number) => partsOf(index).streams.catalog
 const resolve = <Result>(promise: Promise<Result>): Promise<Result> => it.world.resolve(promise)
 const define = (name: string, filters: string[], more = {}, tenant = acme) =>
@@ -60,7 +60,7 @@ function metric(name: string, labels: Record<string, string>): number {
     if (each === name && Object.entries(labels).every(([key, text]) => own[key] === text)) sum += value
   }
   for (const { node } of it.up)
-    node!.services.parts.streams.catalog.collect({ gauge: add, counter: add, histogram() {} })
+    node!.dataPlane.parts.streams.catalog.collect({ gauge: add, counter: add, histogram() {} })
   return sum
 }
 
@@ -351,7 +351,7 @@ test('a definition alone is user data, and a tenant has a limited number of stre
   const machine = single.machines[0]!
   single.start(machine)
   await single.untilReady()
-  const { catalog, store } = machine.node!.services.parts.streams
+  const { catalog, store } = machine.node!.dataPlane.parts.streams
   vi.spyOn(store, 'configure').mockResolvedValue()
   const add = (name: string, tenant = acme) =>
     single.world.resolve(catalog.beginRestore(define(name, ['t'], {}, tenant), 'b'))

@@ -83,7 +83,7 @@ export async function runStreams(seed: number, options: StreamRunOptions = {}): 
 
 export function clusterOf(it: BrokerWorld, failed: StreamCluster['failed']): StreamCluster {
   const { world } = it
-  const streams = () => oneOf(world.random, it.up).node!.services.parts.streams
+  const streams = () => oneOf(world.random, it.up).node!.dataPlane.parts.streams
   return {
     failed,
     dial: dialAny(it),

@@ -7,7 +7,7 @@ import { settledCluster } from './settled-cluster.ts'
 test("a query of fields counts each message once when its partition's leader stops midway", async () => {
   const it = await settledCluster(1, 3)
   const { world } = it
-  const storeOf = (machine: (typeof it.up)[number]) => machine.node!.services.parts.streams.store
+  const storeOf = (machine: (typeof it.up)[number]) => machine.node!.dataPlane.parts.streams.store
   const writer = storeOf(it.up[0]!)
   await world.resolve(writer.configure(STREAM))
   const append = (value: number) =>

@@ -17,7 +17,7 @@ import { BrokerWorld } from './world.ts'
 
 const tenant = TENANT as TenantId
 
-const streamsOf = (machine: Machine) => machine.node!.services.parts.streams
+const streamsOf = (machine: Machine) => machine.node!.dataPlane.parts.streams
 const leaderOf = (it: BrokerWorld) => it.up.find(({ node }) => node!.ranges.led('stream').length > 0)
 
 function create(it: BrokerWorld, partitions: number, retentionBytes = 2 ** 30): Promise<Stream> {

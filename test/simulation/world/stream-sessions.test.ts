@@ -12,7 +12,7 @@ test('a persistent reader continues on any node after a disconnect, a takeover, 
   const { world, machines } = it
   const definition = { name: 't', filters: ['a/#'], retentionMs: 3_600_000, retentionBytes: 1 << 20, partitions: 2 }
   await world.resolve(
-    machines[0]!.node!.services.parts.streams.catalog.create({ tenant: TENANT as TenantId, ...definition }),
+    machines[0]!.node!.dataPlane.parts.streams.catalog.create({ tenant: TENANT as TenantId, ...definition }),
   )
   const publisher = await connected(it, machines[0]!, { id: 'publisher' })
   let published = 0

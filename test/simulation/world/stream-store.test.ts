@@ -35,7 +35,7 @@ test('the balancers split a growing partition, and merge its ranges once the ret
   await setRule(it, 'mergeCoolDownMs', '1000')
   await setRule(it, 'services.stream.mergeBytes', `${4 * MIB}`)
   await setRule(it, 'services.stream.splitBytes', `${16 * MIB}`)
-  const store = () => machine.node!.services.parts.streams.store
+  const store = () => machine.node!.dataPlane.parts.streams.store
   const ranges = () => machine.node!.ranges.led('stream').length
   const stream = { ...STREAM, retentionBytes: 48 * MIB }
   await world.resolve(store().configure(stream))
@@ -59,7 +59,7 @@ test('the balancers split a growing partition, and merge its ranges once the ret
 test('the balancers give the partitions of a busy stream to different leaders', async () => {
   const it = await settledCluster(1, 3)
   await setRule(it, 'services.stream.splitLoad', '50')
-  const { store } = it.up[0]!.node!.services.parts.streams
+  const { store } = it.up[0]!.node!.dataPlane.parts.streams
   const stream = { ...STREAM, partitions: 4 }
   const partitions = [0, 1, 2, 3]
   await it.world.resolve(store.configure(stream))

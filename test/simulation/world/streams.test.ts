@@ -143,7 +143,7 @@ test('a stalled reader and a hundred replays do not hold up live traffic', { tag
   const { world, machines } = it
   const [first, second] = [machines[0]!, machines[1]!]
   const definition = { name: 's', filters: ['t/#'], retentionMs: 3_600_000, retentionBytes: 2 ** 30, partitions: 2 }
-  await world.resolve(first.node!.services.parts.streams.catalog.create({ ...definition, tenant: TENANT as TenantId }))
+  await world.resolve(first.node!.dataPlane.parts.streams.catalog.create({ ...definition, tenant: TENANT as TenantId }))
   const publisher = await connected(it, second, { id: 'publisher' })
   await world.resolve(
     Promise.all(Array.from({ length: RECORDS }, (_, at) => publisher.publish(`t/${at % 7}`, `${at}`))),

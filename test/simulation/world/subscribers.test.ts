@@ -37,7 +37,7 @@ test(`${SUBSCRIBERS} subscribers of one filter on three nodes are three routes, 
   await world.run(2_000)
   expect(new Set(got)).toEqual(new Set([1]))
   for (const { node } of machines) {
-    const { nodes, inboxes } = node!.services.parts.router.topics.match('many' as TenantId, 'one')
+    const { nodes, inboxes } = node!.dataPlane.parts.router.topics.match('many' as TenantId, 'one')
     expect([nodes.flatMap(({ filters }) => filters), inboxes]).toEqual([['one', 'one', 'one'], []])
   }
 })

@@ -53,7 +53,7 @@ describe('on three nodes', () => {
   test('a client that subscribes for each call finds its route, which is removed after the last one', async () => {
     const caller = await connected(it, it.machines[0]!, { id: 'caller' })
     const server = await connected(it, it.machines[1]!, { id: 'server' })
-    const { dist } = it.machines[1]!.node!.services.parts
+    const { dist } = it.machines[1]!.node!.dataPlane.parts
     const entries: number[] = []
     for (let i = 0; i < 5; i++) {
       const call = async () => {
@@ -163,5 +163,5 @@ test("a crash with deferred routes keeps a persistent session's route, and leave
   const device = await connected(it, machine, { id: 'device', ...PERSISTENT_SESSION })
   await it.world.run(21_000)
   expect(device.got).toEqual(['queued'])
-  expect(machine.node!.services.parts.dist.stats().routes).toBe(1)
+  expect(machine.node!.dataPlane.parts.dist.stats().routes).toBe(1)
 })

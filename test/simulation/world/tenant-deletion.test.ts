@@ -76,7 +76,7 @@ test.each(fewerInCi(['leads', 'follows']))(
     it.heal()
     await world.run(5_000)
     if (role === 'leads') await lead(it, cutOff)
-    expect([cutOff.node!.services.parts.states.of(TENANT), late.closed, reader.closed]).toEqual([
+    expect([cutOff.node!.dataPlane.parts.states.of(TENANT), late.closed, reader.closed]).toEqual([
       'active',
       false,
       false,

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest'
 import type { TenantId } from '../../../src/domain/ids.ts'
 import type { FeatureContext, FeatureDescriptor } from '../../../src/features/descriptor.ts'
-import { SERVICES } from '../../../src/features/index.ts'
+import { FEATURES } from '../../../src/features/index.ts'
 import type { TenantData } from '../../../src/features/tenant/deletion/tenant-data.ts'
 import { rowsOf } from '../../../src/kv/engine/scan.ts'
 import { areAdjacent } from '../../../src/kv/range/merge.ts'
@@ -36,7 +36,7 @@ async function fill(it: BrokerWorld, tenant: string, sessions: number): Promise<
   for (let i = 0; i < sessions; i++)
     await world.resolve(Promise.all([0, 1, 2, 3].map((n) => sender.publish(`r/${i}/${n}`, 'x', retained))))
   sender.leave('disconnect')
-  const { store } = machine.node!.services.parts.streams
+  const { store } = machine.node!.dataPlane.parts.streams
   const stream = { ...STREAM, tenant: tenant as TenantId, partitions: 2 }
   await world.resolve(store.configure(stream))
   await world.resolve(
@@ -46,8 +46,8 @@ async function fill(it: BrokerWorld, tenant: string, sessions: number): Promise<
 }
 
 function dataOf({ node }: Machine): TenantData[] {
-  const spaces = SERVICES.map(({ keySpace }: FeatureDescriptor) => keySpace?.name)
-  return SPACES.map((space) => node!.services.running[spaces.indexOf(space)]!.tenantData!)
+  const spaces = FEATURES.map(({ keySpace }: FeatureDescriptor) => keySpace?.name)
+  return SPACES.map((space) => node!.dataPlane.running[spaces.indexOf(space)]!.tenantData!)
 }
 
 /** Returns the stored rows that match, without the start key with which a range's own records begin. */
@@ -69,7 +69,7 @@ test('a tenant leaves no key after splits, a merge and a crash, and its neighbou
   const [first, second] = it.machines as [Machine, Machine]
   const stats = () =>
     it.up.map(({ node }) => {
-      const { inbox, retain, dist } = node!.services.parts
+      const { inbox, retain, dist } = node!.dataPlane.parts
       return [(inbox as FeatureContext['inbox']).stored.named(10), retain.stats(), dist.stats().routes]
     })
   for (const tenant of NEIGHBOURS) await fill(it, tenant, 2)
@@ -116,6 +116,6 @@ test('a tenant leaves no key after splits, a merge and a crash, and its neighbou
   expect(kept()).toEqual(keptBefore)
   expect(await count()).toEqual({ sessions: 0, queuedMessages: 0 })
   expect(stats()).toEqual(statsBefore)
-  expect(it.up.map(({ node }) => node!.services.parts.inbox.stats().willsFired)).toEqual([0, 0, 0])
+  expect(it.up.map(({ node }) => node!.dataPlane.parts.inbox.stats().willsFired)).toEqual([0, 0, 0])
   for (const machine of it.up) expect(checkDisk(machine)).toBeNull()
 })

@@ -40,7 +40,7 @@ test.each(seeds(1))('six nodes in three zones survive the loss of each zone, see
     const lost = it.machines.filter((machine) => machine.zone === zone)
     for (const machine of lost) it.crash(machine, { powerLoss: true })
     await until(it, () => it.up.every((machine) => toleranceOf(machine).zones!.failures === 0))
-    await until(it, () => allRanges(it).length === 4 && it.up.every(({ node }) => node!.services.health().ready))
+    await until(it, () => allRanges(it).length === 4 && it.up.every(({ node }) => node!.dataPlane.health().ready))
     await setRule(it, 'coolDownMs', '500')
     for (const machine of it.up)
       expect(toleranceOf(machine)).toMatchObject({ rangesWithoutQuorum: 0, zones: { count: 3 } })

@@ -16,7 +16,7 @@ const CHANGES_MAX = 12
 const NODES_BESIDE_MAX = 3
 /** How long a replica stays highlighted after it has changed. */
 const HIGHLIGHT_MS = 6000
-export const SERVICES: Readonly<Record<string, string>> = {
+export const KEY_SPACES: Readonly<Record<string, string>> = {
   cluster: 'Cluster metadata',
   dist: 'Subscriptions',
   inbox: 'Sessions',
@@ -59,7 +59,7 @@ export function RangeMap({ overview, children }: { overview: Overview; children:
         label="Service"
         hideLabel
         value={service}
-        options={[['', 'All data'], ...Object.entries(SERVICES)]}
+        options={[['', 'All data'], ...Object.entries(KEY_SPACES)]}
         onChange={(value) => setQuery({ service: value, after: null })}
       />
     </>
@@ -129,7 +129,7 @@ function RangeTable(props: { ranges: Range[]; nodes: readonly ClusterNode[]; cha
             <tr key={range.id}>
               <td>
                 <RangeLink id={range.id} /> <RangeProblem range={range} />
-                <small class="wide">{SERVICES[range.service]}</small>
+                <small class="wide">{KEY_SPACES[range.service]}</small>
               </td>
               {[...names.keys()].map((id) => cell(range, id))}
               <td class="number wide">{formatBytes(range.sizeBytes)}</td>

@@ -19,7 +19,7 @@ import {
 } from '../../ui/index.ts'
 import { type ClusterNode, NodeLink } from '../cluster/health.tsx'
 import type { Range } from './range-changes.ts'
-import { RangeProblem, ReplicaMark, SERVICES } from './range-map.tsx'
+import { KEY_SPACES, RangeProblem, ReplicaMark } from './range-map.tsx'
 
 type Replica = Range['replicas'][number]
 
@@ -41,7 +41,7 @@ export function RangePage({ id, nodes }: { id: string; nodes: readonly ClusterNo
   return (
     <Page
       title={<Text value={id} />}
-      description={range && SERVICES[range.service]}
+      description={range && KEY_SPACES[range.service]}
       back={{ href: href(['cluster']), label: 'Cluster' }}
       actions={canSplit && <Button onClick={split}>Split</Button>}
     >

@@ -112,7 +112,7 @@ function Warnings({ title, sentences }: { title: string; sentences: readonly str
   )
 }
 
-/** Turns `retainedMessages` into `Retained messages`. Each service names its own kinds, so there is no table of them. */
+/** Turns `retainedMessages` into `Retained messages`. Each feature names its own kinds, so there is no table of them. */
 function labelOf(kind: string): string {
   return kind.charAt(0).toUpperCase() + kind.slice(1).replaceAll(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)
 }

@@ -7,7 +7,7 @@ export const SECRETS_NOTICE =
 /** The start of the source in the header of a salvaged backup. */
 export const SALVAGE_SOURCE = 'flockmq salvage'
 
-/** The commands list the record types of the services between these two groups of core types. */
+/** The commands list the record types of the features between these two groups of core types. */
 const LISTED_FIRST: readonly string[] = ['session', 'subscription', 'group', 'queued', 'retained']
 const LISTED_LAST: readonly string[] = ['setting', 'row', 'connector', 'connectorQueue', 'deadLetterQueue']
 

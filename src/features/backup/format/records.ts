@@ -47,7 +47,7 @@ export type RetainedRecord = Typed<'retained', proto.Retained, { tenant: TenantI
  */
 export type QueueOwner = SessionRecord | GroupRecord | ConnectorQueueRecord | DeadLetterQueueRecord
 
-/** The records by type. A service adds its own with `declare module`, so that `record.type` narrows to them too. */
+/** The records by type. A feature adds its own with `declare module`, so that `record.type` narrows to them too. */
 export interface BackupRecords {
   setting: SettingRecord
   row: RowRecord

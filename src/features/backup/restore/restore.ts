@@ -42,8 +42,8 @@ export async function restoreBatch(
   const step: RestoreStep = { parts, records, isCivil: parts.meta.state.isOpen('civil-time'), options, report }
   if (step.isCivil) step.records = await inClusterTime(step)
   for (const stage of format.stages) {
-    await stage.restore?.(step, parts.services)
-    if (stage.passOn) step.records = await stage.passOn(step, parts.services)
+    await stage.restore?.(step, parts.features)
+    if (stage.passOn) step.records = await stage.passOn(step, parts.features)
   }
   return report
 }

@@ -28,7 +28,7 @@ export async function inClusterTime({ parts, records, options, report }: Restore
 }
 
 async function hasTimedData(parts: RestoreParts): Promise<boolean> {
-  for (const stage of parts.format.stages) if (await stage.hasTimedData?.(parts, parts.services)) return true
+  for (const stage of parts.format.stages) if (await stage.hasTimedData?.(parts, parts.features)) return true
   return false
 }
 

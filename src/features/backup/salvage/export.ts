@@ -45,7 +45,7 @@ export async function* exportRecords(
         // Only the stages of settings check `isFull`, and those are in memory anyway.
         position = await stage.export!.read(
           { parts, scope: SCOPE, position, isCivil: true, add, isFull: () => false },
-          parts.services,
+          parts.features,
         )
       } catch (error) {
         position = null

@@ -5,13 +5,13 @@ import { appliedKey, decodeDescriptor, descriptorKey, recordOf } from '../../../
 import { decodeRecord, decodeRecordKey, kindOfKey } from '../../../kv/records/schema.ts'
 import { decodeLogEntry, decodeState, indexOf, rangeOfKey, stateKey } from '../../../kv/store/replica/raft-schema.ts'
 import type { StoredKeySpace } from '../../descriptor.ts'
-import { SERVICES } from '../../index.ts'
+import { FEATURES } from '../../index.ts'
 import type { KeySpaceSalvage } from '../../salvage.ts'
 
 export const META_RANGE = { coprocessor: metaCoprocessor, label: 'settings, users and other metadata' }
 
 /** The key spaces whose data a backup holds. */
-export const SALVAGED: readonly (StoredKeySpace & KeySpaceSalvage)[] = SERVICES.flatMap(({ keySpace }) =>
+export const SALVAGED: readonly (StoredKeySpace & KeySpaceSalvage)[] = FEATURES.flatMap(({ keySpace }) =>
   keySpace?.salvage === undefined ? [] : { ...keySpace, ...keySpace.salvage },
 )
 
@@ -41,10 +41,10 @@ function isOfLog(key: Uint8Array, value: Uint8Array): boolean {
 }
 
 function isOfRange(key: Uint8Array, value: Uint8Array): boolean {
-  const service = Buffer.from(key.subarray(0, key.indexOf(0))).toString()
-  const { range } = recordOf(key, service)
-  if (Buffer.compare(key, descriptorKey(service, range)) === 0) return decodeDescriptor(value).id === range
-  return range.startsWith(`${service}-`) && Buffer.compare(key, appliedKey(service, range)) === 0
+  const name = Buffer.from(key.subarray(0, key.indexOf(0))).toString()
+  const { range } = recordOf(key, name)
+  if (Buffer.compare(key, descriptorKey(name, range)) === 0) return decodeDescriptor(value).id === range
+  return range.startsWith(`${name}-`) && Buffer.compare(key, appliedKey(name, range)) === 0
 }
 
 function isOfCluster(key: Uint8Array, value: Uint8Array): boolean {

@@ -4,9 +4,9 @@ import type { Scratch } from '../../../kv/engine/salvage/scratch.ts'
 import { readRecord, recordsEnd, recordsStart, totalsKey } from '../../../kv/meta/schema.ts'
 import { MetaState } from '../../../kv/meta/state.ts'
 import { engineReader } from '../../../kv/range/boundary.ts'
-import type { ServiceName } from '../../../kv/range/coprocessor.ts'
+import type { KeySpaceName } from '../../../kv/range/coprocessor.ts'
 import { Pass, type PassReport, under } from '../../../kv/range/reconcile.ts'
-import { servicePrefix } from '../../../kv/range/schema.ts'
+import { keySpacePrefix } from '../../../kv/range/schema.ts'
 import { ACCESS_TABLES } from '../../../kv/records/index.ts'
 import { countKey, decodeRecordKey, recordBounds } from '../../../kv/records/schema.ts'
 import { applyLogs, storedRanges, unappliedSpan, type VerifiedRange } from '../../../kv/store/offline/replay.ts'
@@ -45,7 +45,7 @@ export async function updateRanges(
     const failure =
       failures.get(id) ?? (findings.affects('raft', unappliedSpan(range)) ? 'its end is unreadable' : null)
     if (failure !== null) report(range.descriptor, `the latest changes may be missing (Raft log of ${id}: ${failure})`)
-    else if (findings.affects('meta', under(servicePrefix(`${family}\0${id}`)))) {
+    else if (findings.affects('meta', under(keySpacePrefix(`${family}\0${id}`)))) {
       report(range.descriptor, `the latest changes may be missing or repeated (the state of range ${id} is damaged)`)
     }
   }
@@ -65,7 +65,7 @@ export function isShared({ descriptor: { replicas, service } }: VerifiedRange, s
 /** Runs the reconciler of a key space over all its keys, and applies the corrections. `SalvageContext` describes `ownerOf`. */
 export async function reconcileCopy(
   { scratch, findings, ranges }: Copy,
-  family: ServiceName,
+  family: KeySpaceName,
   ownerOf?: (key: Uint8Array) => string | null,
   onViolation?: (key: Uint8Array) => void,
 ): Promise<void> {

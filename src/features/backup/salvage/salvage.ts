@@ -16,7 +16,7 @@ import type { Engine } from '../../../kv/engine/engine.ts'
 import { whyUnsupported } from '../../../kv/engine/rocksdb/platform.ts'
 import { copyStore, markerOf } from '../../../kv/engine/salvage/copy.ts'
 import type { Scratch } from '../../../kv/engine/salvage/scratch.ts'
-import { isKeySpace } from '../../../kv/key-spaces.ts'
+import { isLazyKeySpace } from '../../../kv/key-spaces.ts'
 import { type MetaState, TIMELINE_SETTING } from '../../../kv/meta/index.ts'
 import { engineReader } from '../../../kv/range/boundary.ts'
 import { LocalRecords } from '../../../kv/records/local-records.ts'
@@ -43,7 +43,7 @@ export async function salvageStore(store: string, scratch: Scratch, findings: Fi
   const copy = { scratch, findings, ranges }
   const meta = await readMetadata(copy)
   for (const space of SALVAGED) {
-    const exists = !isKeySpace(space.name) || meta.setting(KEY_SPACES_SECTION, space.name) !== null
+    const exists = !isLazyKeySpace(space.name) || meta.setting(KEY_SPACES_SECTION, space.name) !== null
     ranges.push(...(await updateRanges(scratch, space, findings, exists)))
   }
   const self = nodeIdOf(store)
@@ -53,7 +53,7 @@ export async function salvageStore(store: string, scratch: Scratch, findings: Fi
   // The export drops only what had expired at the last write. A restore drops what has expired since.
   const nowMs = lastWriteMs(ranges)
   const clock = clockAt(nowMs, meta)
-  const services = {}
+  const features = {}
   for (const { name, coprocessor, open } of SALVAGED) {
     const reader = engineReader(scratch.engine, name)
     const context: SalvageContext = {
@@ -66,15 +66,15 @@ export async function salvageStore(store: string, scratch: Scratch, findings: Fi
       report: (kind, text) => findings.add(kind, text),
       reconcile: (ownerOf) => reconcileCopy(copy, name, ownerOf),
     }
-    Object.assign(services, await open(context))
+    Object.assign(features, await open(context))
   }
   const records = new LocalRecords()
   records.attach(engineReader(scratch.engine, 'cluster'))
   // The stages use the other members only to restore.
   const parts = {
     format: backupFormat(),
-    services,
-    exporters: services,
+    features,
+    exporters: features,
     meta: { state: meta },
     records: records as Pick<LocalRecords, 'get' | 'scan'>,
     clock,

@@ -24,12 +24,12 @@ const FEATURES: readonly FeatureBackup[] = [
   CONNECTORS_BACKUP,
 ]
 
-/** Returns the format that has the stages of these features, and the given stages of services. */
-export function formatWith(ofServices: readonly BackupStage[]): BackupFormat {
+/** Returns the format that has the stages of these features, and the given stages of descriptors. */
+export function formatWith(ofDescriptors: readonly BackupStage[]): BackupFormat {
   return new BackupFormat([
     settingsStage(FEATURES.flatMap(({ settings = [] }) => settings)),
     ...tableStages(FEATURES.flatMap(({ tables = [] }) => tables)),
     ...FEATURES.flatMap(({ stages = [] }) => stages),
-    ...ofServices,
+    ...ofDescriptors,
   ])
 }

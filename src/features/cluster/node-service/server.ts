@@ -1,7 +1,7 @@
 import { BrokerError } from '../../../base/errors.ts'
 import type { NodeNames } from '../../../cluster/node-names.ts'
 import { STATEFUL_ROLES } from '../../../cluster/roles.ts'
-import { KEY_SPACE_NAMES } from '../../../kv/key-spaces.ts'
+import { LAZY_KEY_SPACE_NAMES } from '../../../kv/key-spaces.ts'
 import type * as proto from '../../../rpc/generated/node.ts'
 import type { StatisticsReport } from '../../../telemetry/node-stats.ts'
 import type { Drain, DrainInfo } from '../../maintenance/drain.ts'
@@ -39,9 +39,9 @@ export interface NodeServerParts {
   storedShares(): proto.StoredShare[]
 }
 
-const SERVICES: readonly string[] = ['cluster', ...STATEFUL_ROLES, ...KEY_SPACE_NAMES]
+const KEY_SPACES: readonly string[] = ['cluster', ...STATEFUL_ROLES, ...LAZY_KEY_SPACE_NAMES]
 
-/** Implements `flockmq.node.v1.Node` with the admin services that the HTTP API also calls. */
+/** Implements `flockmq.node.v1.Node` with the admin classes that the HTTP API also calls. */
 export class NodeServer implements proto.NodeRpc {
   readonly #parts: NodeServerParts
 
@@ -60,8 +60,8 @@ export class NodeServer implements proto.NodeRpc {
   }
 
   async listRanges({ service, after, limit }: proto.ListRangesRequest): Promise<proto.ListRangesResponse> {
-    if (service !== '' && !SERVICES.includes(service)) {
-      throw new BrokerError('INVALID_ARGUMENT', `"service" must be one of ${SERVICES.join(', ')}`)
+    if (service !== '' && !KEY_SPACES.includes(service)) {
+      throw new BrokerError('INVALID_ARGUMENT', `"service" must be one of ${KEY_SPACES.join(', ')}`)
     }
     if (limit > PAGE_MAX)
       throw new BrokerError('INVALID_ARGUMENT', `"limit" is ${limit} and must be at most ${PAGE_MAX}`)

@@ -4,7 +4,7 @@ import type { LogLevels } from '../../maintenance/log-levels.ts'
 import type { Rebalance } from '../../maintenance/rebalance.ts'
 import { createMaintenance } from '../../maintenance/wiring.ts'
 import type { NodeParts } from '../../node-parts.ts'
-import type { RangeAdminServices } from '../../ranges/routes.ts'
+import type { RangeAdmins } from '../../ranges/routes.ts'
 import { localShares } from '../../tenant/full-quotas.ts'
 import { QuotaAdmin } from '../../tenant/quota-admin.ts'
 import { serveLegacyNodes } from './legacy.ts'
@@ -13,7 +13,7 @@ import { NODE_SERVICE } from './service.ts'
 import type { NodeStatus } from './status.ts'
 
 export interface NodeServiceParts extends NodeParts {
-  rangeAdmin: RangeAdminServices
+  rangeAdmin: RangeAdmins
   rebalance: Rebalance
   status(): NodeStatus
 }
@@ -24,15 +24,15 @@ export function serveNodeService(parts: NodeServiceParts): {
   logLevels: LogLevels
   statistics(): NodeStats
 } {
-  const { config, cluster, services, plugins, rebalance, status, clock } = parts
+  const { config, cluster, dataPlane, plugins, rebalance, status, clock } = parts
   const { collector, rangeAdmin, names } = parts.rangeAdmin
   const { quotas, settings, events } = plugins
-  const { traffic, retain } = services.parts
+  const { traffic, retain } = dataPlane.parts
   const nodes = parts.nodeClient
   const { logLevels, drain } = createMaintenance(parts, (node) => rebalance.redirectTargetsFor(node))
   const startedMs = clock.monotonic()
   const statistics = () => {
-    const own = collectNodeStats({ traffic, stored: services.stored, events }, (clock.monotonic() - startedMs) / 1_000)
+    const own = collectNodeStats({ traffic, stored: dataPlane.stored, events }, (clock.monotonic() - startedMs) / 1_000)
     return sumOf([own, ...(parts.workers?.reports.map((report) => report.statistics) ?? [])])
   }
   const retained = () => retain.tenants(new Set(parts.ranges.led('retain').map(({ id }) => id)))

@@ -2,7 +2,7 @@
 
 import { DEFAULT_TENANT, type TenantId } from '../../../domain/ids.ts'
 import { GROUP_KIND } from '../../../groups/records.ts'
-import { SERVICE_RULES } from '../../../kv/balance/rules.ts'
+import { KEY_SPACE_RULES } from '../../../kv/balance/rules.ts'
 import { textsOf } from '../../../kv/controller/rules.ts'
 import type { Fields, FileRecord } from '../../../kv/files/decide.ts'
 import {
@@ -210,9 +210,9 @@ function subjectOf({ kind, key, field, value, waiting }: ValueInForce, { state, 
     const set = Number(rules.get(rule) ?? rules.get('voters') ?? 0)
     return {
       key: `${key}.replicas`,
-      value: set || (value ?? SERVICE_RULES.voters),
+      value: set || (value ?? KEY_SPACE_RULES.voters),
       override: set ? 'command' : undefined,
-      command: `balancers set ${rule} ${waiting?.value ?? SERVICE_RULES.voters}`,
+      command: `balancers set ${rule} ${waiting?.value ?? KEY_SPACE_RULES.voters}`,
     }
   }
   if (kind === USAGE_KIND) return { key: `${key}.${field}`, value: value ?? USAGE_DAYS_DEFAULT }

@@ -15,13 +15,13 @@ const TOO_SLOW =
   'The metrics were not read in time, so queues, connectors and quotas were not checked: check the load, and try again'
 
 export function openAlerts(
-  { services, clock, log }: NodeParts,
+  { dataPlane, clock, log }: NodeParts,
   metrics: readonly MetricSource[],
 ): { notices(): Promise<Notice[]> } {
   // Reading a delay monitor resets it, so the one of /metrics cannot be shared.
   const delay = new EventLoopDelay()
   const check = new AlertCheck({
-    read: (sink) => new MetricReader([delay, ...metrics], log, services.parts.scheduler).read(sink),
+    read: (sink) => new MetricReader([delay, ...metrics], log, dataPlane.parts.scheduler).read(sink),
     clock: civilClock(clock),
   })
   const notices = async () => {

@@ -10,14 +10,14 @@ import { type ShowFlags, show, watch } from '../../../command/output.ts'
 import { apiList } from '../../../command/pages.ts'
 import { formatBytes, formatTable } from '../../../command/table.ts'
 import { topCommand } from '../../../command/top-commands.ts'
-import { KEY_SPACE_NAMES } from '../../../kv/key-spaces.ts'
+import { LAZY_KEY_SPACE_NAMES } from '../../../kv/key-spaces.ts'
 
 type RangeList = Result<'GET /ranges'>
 type RangeExplanation = Result<'GET /ranges/{id}'>
 type QueriedNode = RangeList['nodes'][number]
 type RangeInfo = RangeList['ranges'][number]
 type ReplicaInfo = RangeInfo['replicas'][number]
-type Service = Query<'GET /ranges'>['service']
+type KeySpace = Query<'GET /ranges'>['service']
 
 const ACTION_MS_MAX = 90_000
 const NUMERIC_COLUMNS = new Set(['TERM', 'COMMIT', 'APPLIED', 'LAG', 'LOG', 'SIZE', 'WRITES/S', 'QUERIES/S'])
@@ -31,7 +31,7 @@ export function addRangeList(program: Command, finish: Finish) {
       new Option(
         '--service <name>',
         'only ranges of this service, such as dist (subscriptions), inbox (sessions) or retain',
-      ).choices(['cluster', ...STATEFUL_ROLES, ...KEY_SPACE_NAMES]),
+      ).choices(['cluster', ...STATEFUL_ROLES, ...LAZY_KEY_SPACE_NAMES]),
     )
     .option('--json', 'print JSON')
     .option(...WATCH)
@@ -115,8 +115,8 @@ async function actOnRange(
   return show(flags, done, ({ message }) => `${message}\n`)
 }
 
-export async function fetchRanges(flags: ConfigFlags, service: Service): Promise<Omit<RangeList, 'next'>> {
-  const request = { to: 'list the ranges', query: { after: '', service } }
+export async function fetchRanges(flags: ConfigFlags, keySpace: KeySpace): Promise<Omit<RangeList, 'next'>> {
+  const request = { to: 'list the ranges', query: { after: '', service: keySpace } }
   const { items, pages } = await apiList(flags, 'GET /ranges', request, { items: 'ranges' })
   return { nodes: pages.at(-1)!.nodes, ranges: items.sort(byKeys) }
 }
@@ -173,7 +173,7 @@ function formatKeys({ start, end }: RangeInfo): string {
   return end === null ? `keys from ${start}` : `keys from ${start} to before ${end}`
 }
 
-/** Orders ranges by service, then by start key (in hexadecimal). */
+/** Orders ranges by key space, then by start key (in hexadecimal). */
 function byKeys(a: RangeInfo, b: RangeInfo): number {
   return compareUtf16(a.service, b.service) || compareUtf16(a.start ?? '', b.start ?? '') || compareUtf16(a.id, b.id)
 }

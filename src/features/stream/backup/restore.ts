@@ -36,7 +36,7 @@ type Plan =
   | { outcome: 'present' }
   | { outcome: 'skipped'; reason: string; isConflict: boolean }
 
-export async function restoreStreams(step: RestoreStep, service: StreamRestoreParts): Promise<void> {
+export async function restoreStreams(step: RestoreStep, feature: StreamRestoreParts): Promise<void> {
   const { records, options } = step
   const streams: StreamPart[] = []
   for (const [at, record] of records.entries()) {
@@ -45,19 +45,19 @@ export async function restoreStreams(step: RestoreStep, service: StreamRestorePa
     streams.push({ record, messages: [], isFirst: at > 0 || !options.continued, isLast: true })
   }
   if (options.unfinished && streams.length > 0) streams.at(-1)!.isLast = false
-  for (const part of streams) await restoreStream(step, service, part)
+  for (const part of streams) await restoreStream(step, feature, part)
 }
 
 async function restoreStream(
   { parts, options, report }: RestoreStep,
-  service: StreamRestoreParts,
+  feature: StreamRestoreParts,
   { record, messages, isFirst, isLast }: StreamPart,
 ): Promise<void> {
-  const { catalog, store } = service
+  const { catalog, store } = feature
   const { counts } = report
   const origin = originOf(options, record.id)
   const existing = await catalog.find(record.tenant, record.name)
-  const plan = await planOf(service, record, existing, options)
+  const plan = await planOf(feature, record, existing, options)
   if (isFirst) reportPlan(record, plan, report)
   if (plan.outcome === 'present' || plan.outcome === 'skipped') {
     counts[plan.outcome].streamMessage += messages.length

@@ -1,5 +1,5 @@
 /**
- * A backup that is older than a service may have ordinary topics under that service's prefix. This stage turns the prefix
+ * A backup that is older than a feature may have ordinary topics under that feature's prefix. This stage turns the prefix
  * off for their tenant, so that those topics keep working.
  */
 
@@ -31,7 +31,7 @@ async function keepPrefixesOrdinary({ parts, records, options, report }: Restore
     for (const tenant of new Set(users.map((record) => parts.format.tenantOf(record) as TenantId))) {
       if (explicitValue(parts.settings, tenant, setting) !== undefined) continue
       const found = `Tenant ${tenant} has subscriptions or retained messages under ${prefix}`
-      if (await stage?.prefix?.isUsed(tenant, parts.services)) {
+      if (await stage?.prefix?.isUsed(tenant, parts.features)) {
         report.warn(`${found}. Its setting "${setting}" stays on, because it uses that feature`)
       } else if (options.dryRun) {
         report.warn(`${found}. A restore turns its setting "${setting}" off, unless the backup sets it`)

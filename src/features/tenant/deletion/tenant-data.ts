@@ -3,7 +3,7 @@ import type { TenantId } from '../../../domain/ids.ts'
 /** Numbers by kind of data. A kind is a plural in camel case that operators read, such as `retainedMessages`. */
 export type TenantCounts = Record<string, number>
 
-/** What one service stores for a tenant. Both methods cover the whole cluster, and work on a node with any roles. */
+/** What one feature stores for a tenant. Both methods cover the whole cluster, and work on a node with any roles. */
 export interface TenantData {
   /** Counts what a deletion would remove. Its cost must not depend on the other tenants. */
   count(tenant: TenantId): Promise<TenantCounts>

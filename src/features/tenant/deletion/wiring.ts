@@ -6,7 +6,7 @@ import type { MetaSettings } from '../../../kv/controller/meta-settings.ts'
 import { MqttServiceClient } from '../../../mqtt/index.ts'
 import { TenantOwners } from '../../backup/restore/owners.ts'
 import { restoreTenantsRoute } from '../../backup/restore/routes.ts'
-import { SERVICES } from '../../index.ts'
+import { FEATURES } from '../../index.ts'
 import type { NodeParts } from '../../node-parts.ts'
 import { declaredRoles } from '../../users/configured-roles.ts'
 import { StateAdmin } from '../state-admin.ts'
@@ -21,7 +21,7 @@ import { outsideSources } from './outside-sources.ts'
 import { tenantDeletionRoutes } from './routes.ts'
 import type { TenantData } from './tenant-data.ts'
 
-const CATALOGS = [CONNECTOR_KIND, ...SERVICES.flatMap(({ catalog }) => catalog ?? [])]
+const CATALOGS = [CONNECTOR_KIND, ...FEATURES.flatMap(({ catalog }) => catalog ?? [])]
 
 export interface TenantDeletion {
   admin: DeletionAdmin
@@ -37,7 +37,7 @@ export function startTenantDeletion(parts: NodeParts): TenantDeletion {
     Object.keys(parts.plugins.settings.layers(tenant).configured ?? {})
   const data = [
     definitionData(meta, CATALOGS),
-    ...serviceData(parts),
+    ...featureData(parts),
     {
       ...recordData(records),
       configured: (tenant: TenantId) => declaredRoles(meta.state, tenant).map((name) => `the role "${name}"`),
@@ -74,7 +74,7 @@ export function startTenantDeletion(parts: NodeParts): TenantDeletion {
     names: cluster.names,
     clock,
   })
-  const accounts = parts.services.parts.usageAccounts
+  const accounts = parts.dataPlane.parts.usageAccounts
   const owners = new TenantOwners({ meta, records, history, accounts, deletions: admin })
   return { admin, work, owners }
 }
@@ -84,22 +84,22 @@ export function wireTenantDeletion({ deletion }: { deletion: TenantDeletion }) {
 }
 
 /** The sessions come first, because they would store their routes and presence again. */
-function serviceData({ services }: NodeParts): TenantData[] {
-  const all = services.running.map(({ tenantData }) => tenantData)
+function featureData({ dataPlane }: NodeParts): TenantData[] {
+  const all = dataPlane.running.map(({ tenantData }) => tenantData)
   const sessions = all.splice(
-    SERVICES.findIndex(({ keySpace }) => keySpace?.name === 'inbox'),
+    FEATURES.findIndex(({ keySpace }) => keySpace?.name === 'inbox'),
     1,
   )
   return [...sessions, ...all]
 }
 
 function startAcknowledger(
-  { cluster, ranges, services, plugins, mqtt, clock, log }: NodeParts,
+  { cluster, ranges, dataPlane, plugins, mqtt, clock, log }: NodeParts,
   meta: MetaSettings,
   data: readonly TenantData[],
   work: TenantWork,
 ): NoticeAcknowledger {
-  const { states, dist, traffic } = services.parts
+  const { states, dist, traffic } = dataPlane.parts
   states.onDeleted((tenant) => {
     for (const each of [...data, traffic, plugins.events.drops, plugins.events.queueDrops]) each.forget?.(tenant)
     plugins.forgetLogins(tenant)

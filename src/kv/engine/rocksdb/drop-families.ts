@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { BinaryWriter } from '../../../base/bytes/binary.ts'
 import { errorMessage } from '../../../base/errors.ts'
 import type { Gate } from '../../../cluster/feature-gates.ts'
-import { KEY_SPACES } from '../../key-spaces.ts'
+import { LAZY_KEY_SPACES } from '../../key-spaces.ts'
 import { frameRecord } from './log-format.ts'
 import { Manifest, TAG } from './manifest.ts'
 
@@ -34,7 +34,7 @@ export class FamilyDropper {
   /** Drops the families `unused` if an older release may need that. The next open creates them again. */
   async afterClose(unused: readonly string[]): Promise<void> {
     if (unused.length === 0 || existsSync(this.#markerPath)) return
-    if (Object.values(KEY_SPACES).every(({ gate }) => this.#isOpen?.(gate))) {
+    if (Object.values(LAZY_KEY_SPACES).every(({ gate }) => this.#isOpen?.(gate))) {
       // Without the file, an offline command merely drops the families once more.
       return await writeFile(this.#markerPath, '', { mode: 0o600 }).catch(() => {})
     }

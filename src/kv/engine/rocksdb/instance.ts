@@ -5,7 +5,7 @@ import type { Column, Columns, Database, OpenOptions } from 'rocksdb/binding.js'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import { type Clock, systemClock } from '../../../base/time/clock.ts'
 import type { Gate } from '../../../cluster/feature-gates.ts'
-import { isBulk, KEY_SPACE_NAMES } from '../../key-spaces.ts'
+import { isBulk, LAZY_KEY_SPACE_NAMES } from '../../key-spaces.ts'
 import { type Damage, DamageError, type DamageLog, damagedRecord, type ReadOptions, STRICT } from '../damage.ts'
 import { DiskEngine } from '../disk/disk-engine.ts'
 import { DiskMonitor } from '../disk/disk-monitor.ts'
@@ -441,7 +441,7 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
   /** Returns the families of the key spaces that this database has never stored. */
   #unusedKeySpaces(): Family[] {
     try {
-      return this.commit.failed ? [] : KEY_SPACE_NAMES.filter((family) => this.#usage.isUnused(family))
+      return this.commit.failed ? [] : LAZY_KEY_SPACE_NAMES.filter((family) => this.#usage.isUnused(family))
     } catch {
       // A family that cannot be read may have data.
       return []

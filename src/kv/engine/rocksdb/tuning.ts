@@ -2,11 +2,11 @@ import type { ColumnOptions, OpenOptions } from 'rocksdb/binding.js'
 import { assert } from '../../../base/assert.ts'
 import {
   isBulk,
-  isKeySpace,
-  KEY_SPACE_NAMES,
-  KEY_SPACES,
+  isLazyKeySpace,
   type KeySpaceDeclaration,
-  type KeySpaceName,
+  LAZY_KEY_SPACE_NAMES,
+  LAZY_KEY_SPACES,
+  type LazyKeySpaceName,
 } from '../../key-spaces.ts'
 import type { Family } from '../engine.ts'
 import { INTERNAL_FAMILY } from './layout.ts'
@@ -81,7 +81,7 @@ const CACHE_BYTES_MAX = 2 ** 32 - 1
  * - `raft` gets enough memtable memory that most log entries are truncated before they are flushed.
  * - The engine's internal family gets one small key per write, and is flushed once in a few thousand writes.
  */
-const SHARES: Record<Exclude<ColumnName, KeySpaceName>, { memtable: number; cache: number }> = {
+const SHARES: Record<Exclude<ColumnName, LazyKeySpaceName>, { memtable: number; cache: number }> = {
   raft: { memtable: 0.22, cache: 0.12 },
   inbox: { memtable: 0.52, cache: 0.4 },
   retain: { memtable: 0.1, cache: 0.25 },
@@ -114,7 +114,7 @@ const UNIVERSAL: ReadonlySet<string> = new Set<Family>(['inbox', 'raft', 'retain
 const COMPRESSED_WHEN_LARGE: ReadonlySet<string> = new Set<Family>(['retain', 'dist', 'delayed'])
 
 const PERMANENT_COLUMNS = Object.keys(SHARES) as readonly ColumnName[]
-export const COLUMN_NAMES = [...PERMANENT_COLUMNS, ...KEY_SPACE_NAMES]
+export const COLUMN_NAMES = [...PERMANENT_COLUMNS, ...LAZY_KEY_SPACE_NAMES]
 
 /** Whether erasing a span rewrites all data of its family. The Raft logs do not count, because they are small. */
 export function isRewrittenToErase(family: Family): boolean {
@@ -122,7 +122,7 @@ export function isRewrittenToErase(family: Family): boolean {
 }
 
 export function isUniversal(name: string): boolean {
-  return isKeySpace(name) ? shareOf(name).compaction === 'universal' : UNIVERSAL.has(name)
+  return isLazyKeySpace(name) ? shareOf(name).compaction === 'universal' : UNIVERSAL.has(name)
 }
 
 /**
@@ -182,7 +182,7 @@ export function garbageBytesMin(options: TuningOptions, urgent: boolean): number
 }
 
 function shareOf(family: ColumnName): { memtable: number; cache: number } & Partial<KeySpaceDeclaration['rocksdb']> {
-  return isKeySpace(family) ? KEY_SPACES[family].rocksdb : SHARES[family]
+  return isLazyKeySpace(family) ? LAZY_KEY_SPACES[family].rocksdb : SHARES[family]
 }
 
 function hasBulkMemtables({

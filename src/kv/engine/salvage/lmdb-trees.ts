@@ -1,4 +1,4 @@
-import { KEY_SPACE_NAMES } from '../../key-spaces.ts'
+import { LAZY_KEY_SPACE_NAMES } from '../../key-spaces.ts'
 import { FIRST_KEY } from '../bytes.ts'
 import { decodeNumber, LAST_BATCH_KEY } from '../disk/layout.ts'
 import { FAMILIES } from '../engine.ts'
@@ -18,7 +18,7 @@ import {
 import { SoundPage, walk } from '../lmdb/walk.ts'
 
 const NAMES: readonly string[] = [INTERNAL_FAMILY, ...FAMILIES]
-const REQUIRED_NAMES = NAMES.slice(0, -KEY_SPACE_NAMES.length)
+const REQUIRED_NAMES = NAMES.slice(0, -LAZY_KEY_SPACE_NAMES.length)
 
 /** A page at which a walk ends: a leaf, or a page that is not what its parent expects. */
 export interface WalkedPage {

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { KEY_SPACE_NAMES } from '../../key-spaces.ts'
+import { LAZY_KEY_SPACE_NAMES } from '../../key-spaces.ts'
 import { BATCH_HEADER_BYTES, DELETE, INTERNAL_FAMILY_INDEX, LAST_BATCH_KEY, PUT, writesOf } from '../disk/layout.ts'
 import { isReference, sharedKeyOf } from '../disk/value-dedup.ts'
 import { FAMILIES, type Family, type Write } from '../engine.ts'
@@ -159,7 +159,7 @@ export class RocksCopy {
     const { familyNames } = this.#files
     const known = familyNames.get(id) ?? PERMANENT[id - 1]
     if (known !== undefined) return known
-    const unused = KEY_SPACE_NAMES.filter((name) => ![...familyNames.values()].includes(name))
+    const unused = LAZY_KEY_SPACE_NAMES.filter((name) => ![...familyNames.values()].includes(name))
     return unused[(id - 1 - PERMANENT.length) % unused.length] ?? ''
   }
 }

@@ -1,7 +1,7 @@
 import type { MetricSink } from '../../../base/metrics.ts'
 import type { HealthReason } from '../../../cluster/health.ts'
 import { type Engine, FAMILIES } from '../../engine/engine.ts'
-import { isKeySpace } from '../../key-spaces.ts'
+import { isLazyKeySpace } from '../../key-spaces.ts'
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import type { ErasedRange } from '../erased-types.ts'
 import type { LoadStats } from '../replica/load-stats.ts'
@@ -160,7 +160,7 @@ export function collectStore(
   sink.counter('flockmq_store_batches_total', 'Batches written to the storage engine', batches)
   sink.counter('flockmq_store_syncs_total', 'Batches synced to disk', syncs)
   for (const family of FAMILIES) {
-    if (isKeySpace(family) && !ranges.some(({ descriptor }) => descriptor.service === family)) continue
+    if (isLazyKeySpace(family) && !ranges.some(({ descriptor }) => descriptor.service === family)) continue
     sink.gauge('flockmq_store_bytes', 'Size of the keys and values in the storage engine', engine.bytes(family), {
       family,
     })

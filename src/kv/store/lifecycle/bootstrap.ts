@@ -6,7 +6,7 @@ import { rowsOf } from '../../engine/scan.ts'
 import type { ConfState } from '../../raft/index.ts'
 import type { RangeChild } from '../../range/apply-result.ts'
 import type { ClientSessions } from '../../range/client-sessions.ts'
-import { type RangeDescriptor, SERVICE_NAMES, type ServiceName } from '../../range/coprocessor.ts'
+import { KEY_SPACE_NAMES, type KeySpaceName, type RangeDescriptor } from '../../range/coprocessor.ts'
 import { decodeMergeState, type MergeState, NO_MERGE } from '../../range/merge.ts'
 import { FIRST_INDEX } from '../../range/range.ts'
 import {
@@ -20,9 +20,9 @@ import {
   descriptorKey,
   encodeApplied,
   encodeDescriptor,
+  keySpacePrefix,
   mergeKey,
   recordOf,
-  servicePrefix,
   streamOf,
 } from '../../range/schema.ts'
 import { findMarker } from '../../snapshot/index.ts'
@@ -41,9 +41,9 @@ import { configOf, RangeLog } from '../replica/range-log.ts'
 /** The Raft term in which a newly created range starts. */
 export const FIRST_TERM = 1
 
-/** How to create a service's initial ranges if none are stored. */
+/** How to create a key space's initial ranges if none are stored. */
 export interface InitialRanges {
-  /** The keys at which the service's key space is initially split into ranges. */
+  /** The keys at which the key space is initially split into ranges. */
   splits: readonly Uint8Array[]
   /**
    * The stores on which a new cluster's initial ranges are created, each with a voting replica. All of these stores
@@ -67,12 +67,12 @@ export interface StoredRange {
 }
 
 /**
- * Loads a service's replicas from disk. If a replica's Raft log is missing, appends the writes that create the log to
+ * Loads a key space's replicas from disk. If a replica's Raft log is missing, appends the writes that create the log to
  * `meta` and `raft`.
  */
 export function loadRanges(
   engine: Engine,
-  service: ServiceName,
+  keySpace: KeySpaceName,
   storeId: string,
   meta: Write[],
   raft: Write[],
@@ -80,12 +80,12 @@ export function loadRanges(
   const ranges: StoredRange[] = []
   const uninitialized: UninitializedRecord[] = []
   const damaged: Damaged[] = []
-  for (const row of recordsUnder(engine, servicePrefix(service))) {
-    const { kind, range: id } = recordOf(row.key, service)
+  for (const row of recordsUnder(engine, keySpacePrefix(keySpace))) {
+    const { kind, range: id } = recordOf(row.key, keySpace)
     if (kind === 'n') uninitialized.push(decodeUninitialized(new Uint8Array(row.value)))
     // Each descriptor record (kind `d`) describes one range to load. Skip a range whose snapshot install was
     // interrupted, because its data is incomplete.
-    if (kind !== 'd' || findMarker(engine, service, id) !== null) continue
+    if (kind !== 'd' || findMarker(engine, keySpace, id) !== null) continue
     const descriptor = decodeDescriptor(new Uint8Array(row.value))
     try {
       ranges.push(withLog(engine, descriptor, storedApplied(engine, descriptor), meta, raft))
@@ -100,9 +100,9 @@ export function loadRanges(
 /** Returns the descriptors of all initialized replicas on disk. */
 export function storedDescriptors(engine: Engine, options?: ReadOptions): RangeDescriptor[] {
   const descriptors: RangeDescriptor[] = []
-  for (const service of SERVICE_NAMES) {
-    for (const { key, value } of recordsUnder(engine, servicePrefix(service), options)) {
-      if (recordOf(key, service).kind === 'd') descriptors.push(decodeDescriptor(new Uint8Array(value)))
+  for (const keySpace of KEY_SPACE_NAMES) {
+    for (const { key, value } of recordsUnder(engine, keySpacePrefix(keySpace), options)) {
+      if (recordOf(key, keySpace).kind === 'd') descriptors.push(decodeDescriptor(new Uint8Array(value)))
     }
   }
   return descriptors
@@ -114,8 +114,8 @@ export function hasOtherVoters({ replicas }: RangeDescriptor, storeId: string): 
 }
 
 /** Loads one initialized range from disk. */
-export function loadRange(engine: Engine, service: ServiceName, id: string): StoredRange {
-  const descriptor = decodeDescriptor(engine.get('meta', descriptorKey(service, id))!)
+export function loadRange(engine: Engine, keySpace: KeySpaceName, id: string): StoredRange {
+  const descriptor = decodeDescriptor(engine.get('meta', descriptorKey(keySpace, id))!)
   const log = RangeLog.open(engine, id)
   assert(log !== null, `Range "${id}" has no log`)
   return { descriptor, applied: storedApplied(engine, descriptor), log }
@@ -136,13 +136,13 @@ export function hasLostWrites(engine: Engine): boolean {
  * Whether this node has ever destroyed a replica of one of the ranges created at cluster bootstrap. If so, it must not
  * bootstrap them again, because the reused replica id could vote twice in one term.
  */
-export function hadInitialRanges(engine: Engine, service: ServiceName, count: number): boolean {
-  return Array.from({ length: count }, (_, i) => firstName(service, i)).some(
+export function hadInitialRanges(engine: Engine, keySpace: KeySpaceName, count: number): boolean {
+  return Array.from({ length: count }, (_, i) => firstName(keySpace, i)).some(
     (id) => storedTombstone(engine, id) !== null,
   )
 }
 
-const firstName = (service: ServiceName, i: number): string => `${service}-${i + 1}`
+const firstName = (keySpace: KeySpaceName, i: number): string => `${keySpace}-${i + 1}`
 
 /** Loads the range's stored progress in a merge with a neighbouring range. */
 export function storedMerge(engine: Engine, { service, id }: RangeDescriptor): MergeState {
@@ -202,13 +202,13 @@ export function storedApplied(engine: Engine, { service, id }: RangeDescriptor):
   return decodeApplied(applied)
 }
 
-/** Returns the descriptors of a service's initial ranges, with a voter on each of `stores`. */
-export function initialDescriptors(service: ServiceName, { splits, stores }: InitialRanges): RangeDescriptor[] {
+/** Returns the descriptors of a key space's initial ranges, with a voter on each of `stores`. */
+export function initialDescriptors(keySpace: KeySpaceName, { splits, stores }: InitialRanges): RangeDescriptor[] {
   if (stores.length === 0) return []
   const keys = [...splits].sort(compareBytes)
   return Array.from({ length: keys.length + 1 }, (_, i) => ({
-    id: firstName(service, i),
-    service,
+    id: firstName(keySpace, i),
+    service: keySpace,
     epoch: { version: 1, confVersion: 1 },
     start: keys[i - 1],
     end: keys[i],
@@ -216,18 +216,18 @@ export function initialDescriptors(service: ServiceName, { splits, stores }: Ini
   }))
 }
 
-/** Creates this store's replicas of a service's initial ranges. */
+/** Creates this store's replicas of a key space's initial ranges. */
 export function beginRanges(
   engine: Engine,
-  service: ServiceName,
+  keySpace: KeySpaceName,
   beginning: InitialRanges,
   meta: Write[],
   raft: Write[],
 ): StoredRange[] {
   const applied = { index: FIRST_INDEX, nowMs: 0, hash: 0 }
-  return initialDescriptors(service, beginning).map((descriptor) => {
-    meta.push({ type: 'put', key: descriptorKey(service, descriptor.id), value: encodeDescriptor(descriptor) })
-    meta.push({ type: 'put', key: appliedKey(service, descriptor.id), value: encodeApplied(applied) })
+  return initialDescriptors(keySpace, beginning).map((descriptor) => {
+    meta.push({ type: 'put', key: descriptorKey(keySpace, descriptor.id), value: encodeDescriptor(descriptor) })
+    meta.push({ type: 'put', key: appliedKey(keySpace, descriptor.id), value: encodeApplied(applied) })
     const { log, writes } = RangeLog.begin(engine, descriptor.id, FIRST_INDEX, FIRST_TERM)
     raft.push(...writes)
     return { descriptor, applied, log }

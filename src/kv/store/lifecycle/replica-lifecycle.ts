@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib'
 import type { Bounds } from '../../engine/engine.ts'
-import type { ServiceName } from '../../range/coprocessor.ts'
+import type { KeySpaceName } from '../../range/coprocessor.ts'
 import { afterPrefix, uninitializedKey } from '../../range/schema.ts'
 import {
   type FamilyWrite,
@@ -49,12 +49,12 @@ export function receiverOf(
  * record of the removal, or null to store none.
  */
 export function destroyReplicaWrites(
-  service: ServiceName,
+  keySpace: KeySpaceName,
   range: string,
   log: RangeLog,
   gone: Uint8Array | null,
 ): FamilyWrite[] {
-  const records = recordsPrefix(service, range)
+  const records = recordsPrefix(keySpace, range)
   const writes: FamilyWrite[] = [
     { family: 'meta', write: { type: 'deleteRange', start: records, end: afterPrefix(records)! } },
     ...log.remove().map((write): FamilyWrite => ({ family: 'raft', write })),

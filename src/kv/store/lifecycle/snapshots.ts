@@ -71,8 +71,8 @@ export interface SnapshotsOptions {
 /** Default bandwidth limit for all outgoing Raft snapshots together, in bytes per second. */
 const SNAPSHOT_BYTES_PER_SECOND = 256 * 1024 * 1024
 /**
- * Maximum concurrent outgoing snapshots of one service, and to one store. Further snapshots are queued. The limit is per
- * service, so that the small ranges which a new node needs first do not wait for the large ranges of a stream.
+ * Maximum concurrent outgoing snapshots of one key space, and to one store. Further snapshots are queued. The limit is per
+ * key space, so that the small ranges which a new node needs first do not wait for the large ranges of a stream.
  */
 const SENDERS_MAX = 2
 /** Maximum concurrent incoming snapshots. A new store receives snapshots of all its ranges at about the same time. */
@@ -213,18 +213,18 @@ export class Snapshots {
   }
 
   /**
-   * A store gets one snapshot of a service at a time. Its engine then receives the keys in order, and need not merge the
+   * A store gets one snapshot of a key space at a time. Its engine then receives the keys in order, and need not merge the
    * files that it writes.
    */
   #mayStart({ source, store }: Outgoing): boolean {
-    let ofService = 0
+    let ofKeySpace = 0
     let toStore = 0
     for (const other of this.#sending.values()) {
       if (other.source.service === source.service && other.store === store) return false
-      if (other.source.service === source.service) ofService++
+      if (other.source.service === source.service) ofKeySpace++
       if (other.store === store) toStore++
     }
-    return ofService < SENDERS_MAX && toStore < SENDERS_MAX
+    return ofKeySpace < SENDERS_MAX && toStore < SENDERS_MAX
   }
 
   /** Sends the snapshot chunks that are ready, and adds received snapshot data to the next write batch. */

@@ -16,8 +16,8 @@ import {
   decodeApplied,
   decodeDescriptor,
   descriptorKey,
+  keySpacePrefix,
   recordOf,
-  servicePrefix,
 } from '../../range/schema.ts'
 import type { ErasedCoprocessor, ErasedRange } from '../erased-types.ts'
 import { loadStreams, storedMerge } from '../lifecycle/bootstrap.ts'
@@ -76,19 +76,19 @@ function openRange(
   return range
 }
 
-/** Returns the ranges of a service whose descriptor and applied state exist, in key order. */
-export function storedRanges(engine: Engine, service: string): VerifiedRange[] {
+/** Returns the ranges of a key space whose descriptor and applied state exist, in key order. */
+export function storedRanges(engine: Engine, keySpace: string): VerifiedRange[] {
   const ranges: VerifiedRange[] = []
-  for (const { key } of rowsOf(engine.cursor('meta', under(servicePrefix(service))))) {
-    const { range, kind } = recordOf(key, service)
-    const stored = kind === 'd' ? storedRange(engine, service, range) : null
+  for (const { key } of rowsOf(engine.cursor('meta', under(keySpacePrefix(keySpace))))) {
+    const { range, kind } = recordOf(key, keySpace)
+    const stored = kind === 'd' ? storedRange(engine, keySpace, range) : null
     if (stored !== null) ranges.push(stored)
   }
   return ranges.sort((a, b) => compareStarts(a.descriptor, b.descriptor))
 }
 
-function storedRange(engine: Engine, service: string, id: string): VerifiedRange | null {
-  const [descriptor, applied] = [descriptorKey, appliedKey].map((keyOf) => engine.get('meta', keyOf(service, id)))
+function storedRange(engine: Engine, keySpace: string, id: string): VerifiedRange | null {
+  const [descriptor, applied] = [descriptorKey, appliedKey].map((keyOf) => engine.get('meta', keyOf(keySpace, id)))
   return descriptor && applied ? { descriptor: decodeDescriptor(descriptor), applied: decodeApplied(applied) } : null
 }
 
@@ -98,7 +98,7 @@ export function unappliedSpan({ descriptor: { id }, applied }: VerifiedRange): S
 }
 
 /**
- * Applies the logs of a service's ranges to their ends. The stored commit index lags, so an entry beyond it may have been
+ * Applies the logs of a key space's ranges to their ends. The stored commit index lags, so an entry beyond it may have been
  * acknowledged.
  */
 export async function applyLogs(

@@ -1,7 +1,7 @@
 import type { Batch, Engine } from '../../engine/engine.ts'
 import { rowsOf } from '../../engine/scan.ts'
 import type { Entry } from '../../raft/index.ts'
-import type { ReplicaDescriptor, ServiceName } from '../../range/coprocessor.ts'
+import type { KeySpaceName, ReplicaDescriptor } from '../../range/coprocessor.ts'
 import { decodeEntry, encodeEntry } from '../../range/entry.ts'
 import {
   appliedKey,
@@ -29,7 +29,7 @@ const SKIPPED = 1_000
 /** The plan for recovering one range from its local replica. */
 export interface Recovery {
   range: string
-  service: ServiceName
+  service: KeySpaceName
   /** The local replica's role before recovery. */
   role: ReplicaDescriptor['role'] | null
   /** The other stores that hold replicas of the range. The recovery removes them from the range's Raft group. */
@@ -47,9 +47,9 @@ export interface Recovery {
   alone: boolean
 }
 
-/** A command that tells a service's state machine that its range was recovered, and may have lost committed entries. */
+/** A command that tells a key space's state machine that its range was recovered, and may have lost committed entries. */
 export interface RecoveryNotice {
-  service: ServiceName
+  service: KeySpaceName
   /** The version of the state machine, and the encoded batch of that one command. */
   logic: number
   batch: Uint8Array
@@ -59,9 +59,9 @@ export interface RecoveryNotice {
 export function planRecovery(engine: Engine, store: string): Recovery[] {
   const found: Recovery[] = []
   for (const { key } of rowsOf(engine.cursor('meta', {}))) {
-    const service = Buffer.from(key.subarray(0, Math.max(0, key.indexOf(0)))).toString() as ServiceName
-    const { kind, range } = recordOf(key, service)
-    if (kind === 'd' || kind === 'n') found.push(planOf(engine, store, service, range))
+    const keySpace = Buffer.from(key.subarray(0, Math.max(0, key.indexOf(0)))).toString() as KeySpaceName
+    const { kind, range } = recordOf(key, keySpace)
+    if (kind === 'd' || kind === 'n') found.push(planOf(engine, store, keySpace, range))
   }
   // Remove duplicates, so that each range is listed once. A replica that was cleared to receive a snapshot can be found
   // twice on disk: once as initialized and once as uninitialized.
@@ -71,7 +71,7 @@ export function planRecovery(engine: Engine, store: string): Recovery[] {
 /**
  * Recovers a range that has lost its quorum: returns the writes that make the local replica its only voter. Committed
  * entries that this replica lacks are lost. Its log is kept, but unapplied configuration changes become empty entries,
- * because they would add the lost replicas again. The service's notice, if it has one, is added to the log.
+ * because they would add the lost replicas again. The key space's notice, if it has one, is added to the log.
  */
 export function recoveryWrites(
   engine: Engine,
@@ -118,20 +118,30 @@ export function votersOf(engine: Engine, { range, service }: Recovery): string[]
   return replicas.filter(({ role }) => role === 'voter').map(({ store }) => store)
 }
 
-function planOf(engine: Engine, store: string, service: ServiceName, range: string): Recovery {
-  const none = { range, service, role: null, others: [], applied: 0, commit: 0, last: 0, lastTerm: 0, changes: 0 }
+function planOf(engine: Engine, store: string, keySpace: KeySpaceName, range: string): Recovery {
+  const none = {
+    range,
+    service: keySpace,
+    role: null,
+    others: [],
+    applied: 0,
+    commit: 0,
+    last: 0,
+    lastTerm: 0,
+    changes: 0,
+  }
   const refused = (why: string): Recovery => ({ ...none, refused: why, alone: false })
-  if (engine.get('meta', uninitializedKey(service, range)) !== undefined) {
+  if (engine.get('meta', uninitializedKey(keySpace, range)) !== undefined) {
     return refused('the replica on this node is uninitialized: it has not received a snapshot yet')
   }
-  if (findMarker(engine, service, range) !== null)
+  if (findMarker(engine, keySpace, range) !== null)
     return refused('the replica on this node has only part of a snapshot')
   try {
-    const descriptor = decodeDescriptor(engine.get('meta', descriptorKey(service, range))!)
+    const descriptor = decodeDescriptor(engine.get('meta', descriptorKey(keySpace, range))!)
     const own = descriptor.replicas.find((each) => each.store === store)
     const others = descriptor.replicas.filter((each) => each.store !== store).map((each) => each.store)
     if (own === undefined) return refused('this node was removed from the range')
-    const stored = engine.get('meta', appliedKey(service, range))
+    const stored = engine.get('meta', appliedKey(keySpace, range))
     const log = RangeLog.open(engine, range)
     if (stored === undefined || log === null) return refused('this node has no log or no applied state for the range')
     const { index: applied } = decodeApplied(stored)
@@ -139,13 +149,13 @@ function planOf(engine: Engine, store: string, service: ServiceName, range: stri
     const changes = changesOf(log, applied).length
     const { config } = storedConfig(engine, descriptor)
     const alone = others.length === 0 && config.voters.length === 1 && config.outgoing.length === 0 && changes === 0
-    const merging = engine.get('meta', mergeKey(service, range)) !== undefined
+    const merging = engine.get('meta', mergeKey(keySpace, range)) !== undefined
     // The stored commit index can lag behind the applied index, because it is persisted only together with other log
     // writes. Use the higher of the two.
     const commit = Math.max(applied, log.hardState.commit)
     return {
       range,
-      service,
+      service: keySpace,
       role: own.role,
       others,
       applied,

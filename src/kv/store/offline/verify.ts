@@ -2,7 +2,7 @@ import { compareBytes, compareStarts } from '../../engine/bytes.ts'
 import type { Engine, Family } from '../../engine/engine.ts'
 import { readFirst } from '../../engine/scan.ts'
 import { BoundedReader, engineReader } from '../../range/boundary.ts'
-import type { RangeDescriptor, Reader, ServiceName } from '../../range/coprocessor.ts'
+import type { KeySpaceName, RangeDescriptor, Reader } from '../../range/coprocessor.ts'
 import { decodeMergeState } from '../../range/merge.ts'
 import { demand, dryRun, type Pass, type PassReport, type Reconciler } from '../../range/reconcile.ts'
 import {
@@ -27,12 +27,12 @@ import { verifyLogs } from './verify-log.ts'
  * within a column family, or for the whole column family if `range` is empty.
  */
 export interface StoreReport {
-  family(family: ServiceName | 'meta' | 'raft', range: string): PassReport
+  family(family: KeySpaceName | 'meta' | 'raft', range: string): PassReport
 }
 
 /** The metadata records that were found on disk for one range. A field is null if its record is missing. */
 interface RangeRecords {
-  service: ServiceName
+  service: KeySpaceName
   id: string
   descriptor: RangeDescriptor | null
   applied: AppliedState | null
@@ -46,14 +46,14 @@ interface RangeRecords {
 }
 
 /**
- * Verifies everything on a store's disk offline: first the range metadata, then each service's keys range by range.
- * Nothing else may be using the engine. Returns the ranges, ordered by service and start key.
+ * Verifies everything on a store's disk offline: first the range metadata, then each key space's keys range by range.
+ * Nothing else may be using the engine. Returns the ranges, ordered by key space and start key.
  *
  * @param deferring the state machines that defer their writes. Their data is verified with the Raft log applied.
  */
 export function verifyStore(
   engine: Engine,
-  reconcilers: Readonly<Partial<Record<ServiceName, Reconciler>>>,
+  reconcilers: Readonly<Partial<Record<KeySpaceName, Reconciler>>>,
   report: StoreReport,
   deferring: readonly ErasedCoprocessor[] = [],
 ): VerifiedRange[] {
@@ -63,21 +63,21 @@ export function verifyStore(
   run('meta', '', (pass) => readMeta(pass, reconcilers, records))
   const readerOf = (family: Family) => engineReader(engine, family)
   const verified: VerifiedRange[] = []
-  for (const [service, reconcile] of Object.entries(reconcilers) as [ServiceName, Reconciler][]) {
-    const all = [...records.values()].filter((record) => record.service === service)
+  for (const [keySpace, reconcile] of Object.entries(reconcilers) as [KeySpaceName, Reconciler][]) {
+    const all = [...records.values()].filter((record) => record.service === keySpace)
     const own = all.filter(({ isUninitialized }) => !isUninitialized)
     for (const record of own) run('meta', record.id, (pass) => checkRecords(pass, record))
     const ranges = own.filter(isWhole).sort((a, b) => compareStarts(a.descriptor, b.descriptor))
-    const reader = readerOf(service)
-    // Decide whether this node's ranges must cover the whole key space. They must if no range is replicated. Otherwise
+    const reader = readerOf(keySpace)
+    // Decide whether this node's ranges must cover all of it. They must if no range is replicated. Otherwise
     // other nodes may hold some of the ranges, so gaps are allowed.
     const holdsAll = own.every(({ descriptor }) => descriptor === null || descriptor.replicas.length === 1)
-    checkCoverage(ranges, reader, holdsAll && own.length === all.length, report.family(service, ''))
-    const coprocessor = deferring.find((each) => each.service === service)
+    checkCoverage(ranges, reader, holdsAll && own.length === all.length, report.family(keySpace, ''))
+    const coprocessor = deferring.find((each) => each.service === keySpace)
     for (const { id, descriptor, applied } of ranges) {
       const current = coprocessor === undefined ? reader : readerWithLog(engine, { descriptor, applied }, coprocessor)
       const scope = { reader: new BoundedReader(current, descriptor), range: descriptor, readerOf }
-      dryRun(reconcile, scope, report.family(service, id))
+      dryRun(reconcile, scope, report.family(keySpace, id))
       verified.push({ descriptor, applied })
     }
   }
@@ -89,11 +89,11 @@ export function verifyStore(
 
 function readMeta(pass: Pass, known: object, records: Map<string, RangeRecords>): void {
   pass.visit({}, (key, value) => {
-    const service = key.toString('utf8', 0, Math.max(0, key.indexOf(0))) as ServiceName
-    demand(Object.hasOwn(known, service), 'The key of a range metadata record names no known service')
-    const { range: id, kind, rest } = recordOf(key, service)
-    const name = `${service}\0${id}`
-    const empty = { service, id, descriptor: null, applied: null, isUninitialized: false }
+    const keySpace = key.toString('utf8', 0, Math.max(0, key.indexOf(0))) as KeySpaceName
+    demand(Object.hasOwn(known, keySpace), 'The key of a range metadata record names no known service')
+    const { range: id, kind, rest } = recordOf(key, keySpace)
+    const name = `${keySpace}\0${id}`
+    const empty = { service: keySpace, id, descriptor: null, applied: null, isUninitialized: false }
     const record: RangeRecords = records.get(name) ?? { ...empty, marks: new Map(), answers: [] }
     records.set(name, record)
     if (kind === 'd') record.descriptor = decodeDescriptor(value)
@@ -147,13 +147,13 @@ function checkRecords(pass: Pass, { service, id, descriptor, applied, marks, ans
   }
 }
 
-/** Checks that a service's ranges do not overlap and, if `all` is set, that they cover the whole key space. */
+/** Checks that a key space's ranges do not overlap and, if `all` is set, that they cover all of it. */
 function checkCoverage(ranges: readonly VerifiedRange[], reader: Reader, all: boolean, report: PassReport): void {
   const first = ranges[0]
   const last = ranges.at(-1)
   if (first === undefined || last === undefined) {
     if (!all) return
-    // The service has no ranges on this disk, which is valid for a node that has never served requests. It must then
+    // The key space has no ranges on this disk, which is valid for a node that has never served requests. It must then
     // have no data either, so report any record as damage.
     readFirst(reader.cursor(), ({ key }) => report.damage(key.slice(), 'Found records, but no range'))
     return

@@ -1,5 +1,5 @@
 import type { BrokerError } from '../../../base/errors.ts'
-import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
+import type { KeySpaceName, RangeDescriptor } from '../../range/coprocessor.ts'
 import type { WriteBatch } from '../write-batch.ts'
 import type { RaftGroup } from './raft-group.ts'
 
@@ -9,7 +9,7 @@ import type { RaftGroup } from './raft-group.ts'
  */
 export interface ReplicaHandle {
   readonly id: string
-  readonly service: ServiceName
+  readonly service: KeySpaceName
   /** The latest range descriptor that this replica knows. */
   readonly descriptor: RangeDescriptor
   readonly group: RaftGroup

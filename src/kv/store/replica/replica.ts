@@ -9,7 +9,7 @@ import {
   type SnapshotMeta,
   type Witness,
 } from '../../raft/index.ts'
-import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
+import type { KeySpaceName, RangeDescriptor } from '../../range/coprocessor.ts'
 import { decodeEntry, type Entry, encodeEntry } from '../../range/entry.ts'
 import { isMerging } from '../../range/merge.ts'
 import type { MergeProposal } from '../../range/range.ts'
@@ -59,7 +59,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
   readonly checksums: ChecksumVote
   readonly scrub: ReplicaScrub
   readonly checkpointer: Checkpointer
-  /** Null if the service never erases data. */
+  /** Null if the key space never erases data. */
   readonly logEraser: LogEraser | null = null
   readonly merger: Merger = new Merger(this)
   /**
@@ -111,7 +111,7 @@ export class Replica implements ReplicaHandle, MergingReplica, PersistingReplica
     return this.range.latest.id
   }
 
-  get service(): ServiceName {
+  get service(): KeySpaceName {
     return this.range.latest.service
   }
 

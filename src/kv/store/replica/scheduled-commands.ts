@@ -48,7 +48,7 @@ export class ScheduledCommands {
     return this.dueMs <= nowMs || nowMs < this.#polledMs
   }
 
-  /** Polls the service's state machine for its next deadline. */
+  /** Polls the key space's state machine for its next deadline. */
   schedule(nowMs: number): void {
     this.#polledMs = nowMs
     this.#pollPending = false

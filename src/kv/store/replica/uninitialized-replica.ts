@@ -1,6 +1,6 @@
 import type { Write } from '../../engine/engine.ts'
 import type { Message, Persisted } from '../../raft/index.ts'
-import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
+import type { KeySpaceName, RangeDescriptor } from '../../range/coprocessor.ts'
 import { uninitializedKey } from '../../range/schema.ts'
 import type { FamilyWrite } from '../../snapshot/index.ts'
 import type { RunQueue } from '../run-queue.ts'
@@ -24,7 +24,7 @@ export interface UninitializedReplicaOptions {
  */
 export class UninitializedReplica implements ReplicaHandle {
   readonly id: string
-  readonly service: ServiceName
+  readonly service: KeySpaceName
   readonly group: RaftGroup
   /**
    * The last known descriptor (key bounds and replicas) of this replica's range. It came from another node, or was kept

@@ -35,7 +35,7 @@ export interface ReplicaWatcher {
    */
   merged?(right: RangeDescriptor): void
   /**
-   * Called after all Raft log entries up to `index` have been applied, and the service that owns the range has been
+   * Called after all Raft log entries up to `index` have been applied, and the key space that owns the range has been
    * notified of their effects.
    */
   applied(index: number): void

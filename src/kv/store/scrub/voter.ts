@@ -109,7 +109,7 @@ export class ScrubVoter {
     const { service, start, end } = range.latest
     const from = segment.spans[0]!.start
     const bounds = { start: laterStart(start, from), end: earlierEnd(end, segment.spans.at(-1)!.end) }
-    // The first segment also covers the replicated state that lies outside the service's keys.
+    // The first segment also covers the replicated state that lies outside the key space's keys.
     const seed = from.length === 0 ? murmurStep(range.applied.hash, range.streams.hash()) : 0
     try {
       const stored = this.#context.engine.cursor(service, bounds, options)

@@ -1,5 +1,5 @@
 import type { Message, ReplicaId } from '../../raft/index.ts'
-import type { RangeDescriptor, ServiceName } from '../../range/coprocessor.ts'
+import type { KeySpaceName, RangeDescriptor } from '../../range/coprocessor.ts'
 import type { SnapshotMessage } from '../../snapshot/index.ts'
 import type { ScrubPacket } from '../scrub/contract.ts'
 
@@ -41,7 +41,7 @@ export type Packet =
    * Carries one message of a snapshot transfer. The transfer aborts if messages arrive out of order. `toSender` is true
    * for replies from the store that receives the snapshot.
    */
-  | { type: 'snapshot'; service: ServiceName; toSender: boolean; message: SnapshotMessage }
+  | { type: 'snapshot'; service: KeySpaceName; toSender: boolean; message: SnapshotMessage }
 
 /** Asks another store in which ranges it follows the sender. See `store-heartbeats.ts`. */
 export interface StoreHeartbeat {

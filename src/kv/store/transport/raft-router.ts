@@ -50,12 +50,13 @@ export class RaftRouter implements ReplicaOpenListener {
         return this.#onDescriptor(from, packet.descriptor)
       case 'gone': {
         const localReplica = this.#registry.replica(packet.range)
-        if (localReplica?.group.replica === packet.replica) this.#registry.serviceOf(packet.range)?.remove(localReplica)
+        if (localReplica?.group.replica === packet.replica)
+          this.#registry.keySpaceOf(packet.range)?.remove(localReplica)
         return
       }
       case 'merged':
         return this.#registry
-          .serviceOf(packet.range)
+          .keySpaceOf(packet.range)
           ?.wasAbsorbed(packet.range, { into: packet.into, version: packet.version })
       case 'merge-ask':
       case 'merge-answer':
@@ -155,7 +156,7 @@ export class RaftRouter implements ReplicaOpenListener {
   }
 
   #onDescriptor(from: string, descriptor: RangeDescriptor): void {
-    const replica = this.#registry.services.get(descriptor.service)?.handleDescriptor(descriptor) ?? 0
+    const replica = this.#registry.keySpaces.get(descriptor.service)?.handleDescriptor(descriptor) ?? 0
     if (replica > 0) this.#outbox.send(from, { type: 'damaged', range: descriptor.id, replica })
   }
 

@@ -16,7 +16,7 @@ export interface TopicsParts {
   table: LocalTable
   settings: SettingsSource
   reservedTopics: ReservedTopics
-  /** The prefixes of the services. */
+  /** The prefixes of the features. */
   prefixes: readonly TopicPrefix[]
   rules?: RulesRow | undefined
   /** Until this node has the cluster metadata, it cannot know which topics have rules. */

@@ -41,8 +41,8 @@ beforeAll(async () => {
 })
 
 function queuesOn({ node }: Machine, replaced: Partial<QueueParts> = {}): InboxConnectorQueues {
-  const { services, settings, clock, events } = node!
-  const { parts } = services
+  const { dataPlane, settings, clock, events } = node!
+  const { parts } = dataPlane
   const publisher = new ApiPublisher({ ...parts, settings, clock, packetBytesMax: 1_024 })
   return new InboxConnectorQueues({ ...parts, publisher, events, clock, random: it.world.random, ...replaced })
 }
@@ -108,7 +108,7 @@ async function routedFilters(name: string): Promise<string[]> {
 }
 
 function distServer(): DistServer {
-  return new DistServer({ dist: b.node!.services.parts.dist, node: b.hostId, forwardTo: null })
+  return new DistServer({ dist: b.node!.dataPlane.parts.dist, node: b.hostId, forwardTo: null })
 }
 
 /** Runs the checks of `flockmq check` on a node's disk. */
@@ -320,7 +320,7 @@ describe('setup', () => {
 
   test('an update that stops halfway is no damage, and the next one removes its routes', async () => {
     await created('half', { filters: ['half/a'] })
-    const { dist } = a.node!.services.parts
+    const { dist } = a.node!.dataPlane.parts
     const change: typeof dist.change = async (route) => {
       await dist.change(route)
       if (route.op === 'remove') throw new Error('crash')
@@ -335,7 +335,7 @@ describe('setup', () => {
 
   test('a slow update does not undo a later one', async () => {
     await created('race', { filters: ['race/a'] })
-    const { dist } = a.node!.services.parts
+    const { dist } = a.node!.dataPlane.parts
     let later: Promise<void> | undefined
     const change: typeof dist.change = async (route) => {
       await (later ??= queuesOn(b).ensure(connectorOf('race', { filters: ['race/a'], version: 3 })))
@@ -359,7 +359,7 @@ describe('setup', () => {
   })
 
   test('clients and session administration neither see nor change a queue', async () => {
-    const { inbox } = b.node!.services.parts
+    const { inbox } = b.node!.dataPlane.parts
     const before = inbox.stats()
     const connector = await created('hidden')
     await publishAll(await connected(it, b, { id: 'hidden' }), 'hidden/t', ['kept'])

@@ -28,7 +28,7 @@ function createCluster(id = 'one') {
       inbox: { page: async () => ({ inboxes: [], next: null }) },
       retain: { page: async () => ({ messages: [], next: null }) },
     },
-    services: {
+    features: {
       delayed: { exportPage: async () => ({ messages: [DELAYED], next: null }) },
       streams: { catalog: { list: () => expect.unreachable('The gate is closed') } },
     },

@@ -23,12 +23,12 @@ export class GroupCluster {
     return new GroupCluster(await ConsumerTrial.start(1, settings))
   }
 
-  get parts(): Node['services']['parts'] {
-    return this.trial.leader.node!.services.parts
+  get parts(): Node['dataPlane']['parts'] {
+    return this.trial.leader.node!.dataPlane.parts
   }
 
   catalogOf(machine: Machine): GroupCatalog {
-    return machine.node!.services.parts.groups
+    return machine.node!.dataPlane.parts.groups
   }
 
   run<Value>(promise: Promise<Value>): Promise<Value> {

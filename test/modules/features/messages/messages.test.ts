@@ -62,7 +62,7 @@ class TestNode {
     } as never)
     const node = {
       config: { mqtt: { limits: { packetBytesMax: 1 << 20 } }, node: { roles: through === null ? ['mqtt'] : ['api'] } },
-      services: { parts: { table, router: retaining, retain } },
+      dataPlane: { parts: { table, router: retaining, retain } },
       plugins: { settings: this.harness.settings, events: this.harness.bus },
       cluster: { services: hub, members: () => MEMBERS },
       ranges: { isEvicted: () => false },

@@ -1,4 +1,4 @@
-/** A small stored service, and the example for src/features/README.md. Nothing outside this folder knows it. */
+/** A small feature with stored data, and the example for src/features/README.md. Nothing outside this folder knows it. */
 
 import { sectionStage } from '../../../../src/features/backup/stages/section.ts'
 import type { FeatureDescriptor, RunningFeature } from '../../../../src/features/descriptor.ts'
@@ -7,7 +7,7 @@ import { MetaSettings } from '../../../../src/kv/controller/meta-settings.ts'
 import { decodeNote, NOTES_GATE, NOTES_SECTION } from './note.ts'
 import { noteRoutes } from './routes.ts'
 
-export const notesService = {
+export const notesFeature = {
   sections: [{ name: NOTES_SECTION, verify: ({ value }) => void decodeNote(value) }],
   backup: sectionStage({
     section: NOTES_SECTION,

@@ -9,7 +9,7 @@ import type { Config } from '../../../../src/config/index.ts'
 import type { TenantId } from '../../../../src/domain/ids.ts'
 import { BUILT_IN_LISTS_MAX, RuleCatalog } from '../../../../src/features/rules/catalog.ts'
 import { ConfiguredRules } from '../../../../src/features/rules/configured.ts'
-import { rulesService } from '../../../../src/features/rules/index.ts'
+import { rulesFeature } from '../../../../src/features/rules/index.ts'
 import { writeList } from '../../../../src/features/rules/lists.ts'
 import { decodeList, digestOf, encodeList, listOf } from '../../../../src/features/rules/records.ts'
 import { RuleStatistics } from '../../../../src/features/rules/statistics.ts'
@@ -115,8 +115,8 @@ test('the stored bytes are frozen', () => {
     `${frozen},"declaredBy":{"n1":"T1PNoYwrqgwD"}}`,
     format,
   )
-  expect(rulesService.sections.map(({ name }) => name)).toEqual(['rules', 'configured-rules'])
-  expect(rulesService.backup).toMatchObject({ types: [{ field: 13 }], export: { code: 11, gate: 'rules' } })
+  expect(rulesFeature.sections.map(({ name }) => name)).toEqual(['rules', 'configured-rules'])
+  expect(rulesFeature.backup).toMatchObject({ types: [{ field: 13 }], export: { code: 11, gate: 'rules' } })
 })
 
 test('rules are compiled on first use, and once per change', () => {
@@ -168,7 +168,7 @@ test.each([
   store(text)
   expect(catalog.of(TENANT)!.listed[0]!.broken).toContain(problem)
   expect(outcome('a')).toBe('refused')
-  for (const { verify } of rulesService.sections) expect(() => verify({ value: Buffer.from(text) })).toThrow(problem)
+  for (const { verify } of rulesFeature.sections) expect(() => verify({ value: Buffer.from(text) })).toThrow(problem)
 })
 
 test('the rules of all tenants together cannot fill the metadata', async () => {
@@ -238,7 +238,7 @@ test('a newer function waits for its gate, in a file and in a restore', async ()
   await node.applied(60_000)
   expect([names(), node.warnings()]).toEqual([['new'], []])
   const gates = [[dropRule('a')], rules].map((list) =>
-    rulesService.backup.requiredGates!([{ type: 'rules', value: encodeList(listOf(list)) }] as never),
+    rulesFeature.backup.requiredGates!([{ type: 'rules', value: encodeList(listOf(list)) }] as never),
   )
   expect(gates).toEqual([['rules'], ['rules', 'rule-functions']])
 })

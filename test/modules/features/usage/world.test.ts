@@ -7,7 +7,7 @@ import { BrokerWorld } from '../../../simulation/world/world.ts'
 
 test('usage outlasts a time without quorum and the death of a leader, and then nothing is written', async () => {
   const it = await settle(new BrokerWorld({ seed: 1, nodes: 3 }))
-  const rows = () => it.up.map(({ node }) => node!.services.parts.usage).map((usage) => usage.rows(TENANT, usage.kept))
+  const rows = () => it.up.map(({ node }) => node!.dataPlane.parts.usage).map((usage) => usage.rows(TENANT, usage.kept))
   const subscriber = await connected(it, it.machines[0]!, { id: 's', filters: ['t'] })
   const will = { topic: 'w', payload: Buffer.from('gone'), qos: 0, retain: false } as const
   const publisher = await connected(it, it.machines[1]!, { id: 'p', will })
@@ -22,7 +22,7 @@ test('usage outlasts a time without quorum and the death of a leader, and then n
   await it.world.run(45_000)
 
   const leader = it.up.find(({ node }) => node!.ranges.led('retain').length > 0)!
-  const storedBytes = leader.node!.services.stored().retain.bytes
+  const storedBytes = leader.node!.dataPlane.stored().retain.bytes
   const expected = [{ messagesIn: 2, messagesOut: 1, bytesOut: 13, connectedSeconds: 4, storedBytes }]
   expect(storedBytes).toBeGreaterThan(0)
   expect(rows()).toMatchObject([expected, expected, expected])
@@ -36,8 +36,8 @@ test('usage outlasts a time without quorum and the death of a leader, and then n
 test('three nodes store the usage of the same 10,000 tenants early in one interval', { tags: 'long' }, async () => {
   const it = await settle(new BrokerWorld({ seed: 1, nodes: 3 }))
   const tenants = Array.from({ length: 10_000 }, (_, i) => `t${i}` as TenantId)
-  for (const { node } of it.up) for (const tenant of tenants) node!.services.parts.router.meter.received(tenant, 1, 10)
-  const { usage } = it.up[0]!.node!.services.parts
+  for (const { node } of it.up) for (const tenant of tenants) node!.dataPlane.parts.router.meter.received(tenant, 1, 10)
+  const { usage } = it.up[0]!.node!.dataPlane.parts
   const countOf = (tenant: TenantId) => usage.rows(tenant, usage.kept)[0]?.messagesIn ?? 0
   for (let seconds = 0; seconds <= 30 && tenantAfter(usage.records, '') === null; seconds++) await it.world.run(1_000)
   await it.world.run(5_000)

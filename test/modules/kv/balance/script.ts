@@ -6,10 +6,10 @@ import {
   checkRules,
   decommissionPlan,
   explain,
+  type KeySpaceRules,
   type Proposal,
   RULES,
   type Rules,
-  type ServiceRules,
   splitTolerance,
 } from '../../../../src/kv/balance/index.ts'
 import { parseCommand } from '../../../support/golden.ts'
@@ -149,7 +149,7 @@ export class ScriptedCluster {
     }
     if (service === undefined) this.#rules = { ...this.#rules, ...values }
     else {
-      const own: Partial<ServiceRules> = { ...this.#rules.services[String(service)], ...values }
+      const own: Partial<KeySpaceRules> = { ...this.#rules.services[String(service)], ...values }
       this.#rules = { ...this.#rules, services: { ...this.#rules.services, [String(service)]: own } }
     }
     checkRules(this.#rules)

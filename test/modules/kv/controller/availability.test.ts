@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest'
 import { Availability, type NodeView, type RangeState } from '../../../../src/kv/controller/availability.ts'
 import { decodeReport, encodeReport, NO_FAULTS } from '../../../../src/kv/controller/node-report.ts'
-import type { ServiceName } from '../../../../src/kv/range/coprocessor.ts'
+import type { KeySpaceName } from '../../../../src/kv/range/coprocessor.ts'
 
 type Faults = Record<string, Partial<NodeView>>
 
 /** The first voter leads, unless it is down. Each letter is a node. */
-function range(service: ServiceName, voters: string): RangeState {
+function range(service: KeySpaceName, voters: string): RangeState {
   const replicas = [...voters].map((store, index) => ({ store, replica: index + 1, role: 'voter' as const }))
   const epoch = { version: 1, confVersion: 1 }
   const descriptor = { id: `${service}-1`, service, start: undefined, end: undefined, epoch, replicas }
@@ -55,7 +55,7 @@ function readyInSplit(side: string, ranges: RangeState[]): string {
   return [...'abcde'].filter((id) => viewOf(id).reasonToUseOtherNode() === null).join('')
 }
 
-const rangesOf = (service: ServiceName, voters: string) => voters.split(' ').map((ids) => range(service, ids))
+const rangesOf = (service: KeySpaceName, voters: string) => voters.split(' ').map((ids) => range(service, ids))
 
 test.each([
   ['abc', 'abc', 'abc', 'ab'],

@@ -22,7 +22,7 @@ function setup(overlay = new Map<string, Uint8Array>()) {
       delete: (key) => void overlay.delete(key),
       entries: () => Array.from(overlay, ([key, value]) => ({ host: 'A' as NodeId, key, value })),
     },
-    services: () => ['inbox'],
+    keySpaces: () => ['inbox'],
     advertised: () => state.advertised,
     local: () => state.local,
     clock: world.clock,

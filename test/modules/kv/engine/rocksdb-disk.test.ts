@@ -24,7 +24,7 @@ import { frameRecord } from '../../../../src/kv/engine/rocksdb/log-format.ts'
 import { Manifest } from '../../../../src/kv/engine/rocksdb/manifest.ts'
 import { loadBinding } from '../../../../src/kv/engine/rocksdb/platform.ts'
 import { openOptions } from '../../../../src/kv/engine/rocksdb/tuning.ts'
-import { isKeySpace, KEY_SPACE_NAMES } from '../../../../src/kv/key-spaces.ts'
+import { isLazyKeySpace, LAZY_KEY_SPACE_NAMES } from '../../../../src/kv/key-spaces.ts'
 import { until } from '../../../support/wait.ts'
 import { MEMORY, newDirectory, SMALL } from './disk-engine.ts'
 
@@ -396,7 +396,7 @@ describe('the column family of a key space', () => {
   async function openAsOlderRelease(path: string): Promise<void> {
     const binding = await loadBinding()
     const options = openOptions(SMALL)
-    const columns = Object.fromEntries(Object.entries(options.columns).filter(([name]) => !isKeySpace(name)))
+    const columns = Object.fromEntries(Object.entries(options.columns).filter(([name]) => !isLazyKeySpace(name)))
     const { database } = await openDatabase(binding, join(path, 'rocksdb'), { ...options, columns })
     await closeDatabase(binding, database)
   }
@@ -452,7 +452,7 @@ describe('the column family of a key space', () => {
     const filler = Uint8Array.of(0xe4, 0x40, (length & 127) | 128, ((length >> 7) & 127) | 128, length >> 14)
     appendFileSync(file, frameRecord(Buffer.concat([filler, Buffer.alloc(length)]), offset))
     expect(statSync(file).size).toBe(32_768 - left)
-    await dropFamilies(join(path, 'rocksdb'), KEY_SPACE_NAMES)
+    await dropFamilies(join(path, 'rocksdb'), LAZY_KEY_SPACE_NAMES)
     await expect(openAsOlderRelease(path)).resolves.toBeUndefined()
   })
 })

@@ -157,7 +157,7 @@ export async function stopProcess(it: BrokerWorld, node: Node, secondsMax?: numb
 
 /** Whether a process is ready, and has all routes and metadata. A pool waits for this before it uses a worker. */
 export function hasStarted(node: Node): boolean {
-  return node.ready && node.admin.health().ready && node.services.parts.dist.ready() && hasCurrentMetadata(node.broker)
+  return node.ready && node.admin.health().ready && node.dataPlane.parts.dist.ready() && hasCurrentMetadata(node.broker)
 }
 
 function reportOf({ mqtt, admin }: Node) {

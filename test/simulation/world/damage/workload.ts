@@ -33,7 +33,7 @@ export class Workload {
 
   async create(): Promise<void> {
     const machine = this.#it.machines[0]!
-    await machine.node!.services.parts.streams.catalog.create(STREAM)
+    await machine.node!.dataPlane.parts.streams.catalog.create(STREAM)
     for (const clientId of LETTERS) {
       const client = new ScriptedClient(this.#it, machine)
       await client.connect(clientId, PERSISTENT_SESSION)
@@ -63,7 +63,7 @@ export class Workload {
   /** Rejects with a {@link Violation} if the node lists the stream wrongly, and with another error if it cannot list it. */
   async checkRecorded({ node, name }: Machine): Promise<void> {
     const expected = [...this.#acknowledged]
-    const { catalog, store } = node!.services.parts.streams
+    const { catalog, store } = node!.dataPlane.parts.streams
     const stream = await catalog.find(STREAM.tenant, STREAM.name)
     if (!stream) throw new Violation(`M17: ${name} has lost the stream`)
     const query = { filter: null, fromMs: null, toMs: null, reverse: false, limit: 1_000 }

@@ -3,7 +3,7 @@ import { connectAsync, type IClientOptions, type MqttClient } from 'mqtt'
 import { expect, onTestFinished } from 'vitest'
 import type { Result } from '../../../../../src/api-client/client.ts'
 import { openOfflineEngine } from '../../../../../src/cli/commands/check.ts'
-import { SERVICES } from '../../../../../src/features/index.ts'
+import { FEATURES } from '../../../../../src/features/index.ts'
 import { rowsOf } from '../../../../../src/kv/engine/scan.ts'
 import { readRecord, SETTINGS } from '../../../../../src/kv/meta/schema.ts'
 import { RECORD_TABLES } from '../../../../../src/kv/records/contract.ts'
@@ -16,7 +16,7 @@ export const TENANT = 'acme'
 export const NEIGHBOUR = 'acme2'
 /** A part of every name and payload of the deleted customer. */
 export const MARK = 'bygone'
-export const KEY_SPACES = SERVICES.flatMap(({ keySpace }) => keySpace?.name ?? [])
+export const KEY_SPACES = FEATURES.flatMap(({ keySpace }) => keySpace?.name ?? [])
 const PASSWORD = 'a-long-password'
 
 export function deletionOf(node: NodeProcess, tenant = TENANT): Promise<Result<'GET /tenants/{tenant}/deletion'>> {

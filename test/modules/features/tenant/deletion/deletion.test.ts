@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import type { Result } from '../../../../../src/api-client/client.ts'
-import { SERVICES } from '../../../../../src/features/index.ts'
+import { FEATURES } from '../../../../../src/features/index.ts'
 import { type Fleet, type FleetOptions, using } from '../../../../support/fleet.ts'
 import type { NodeProcess } from '../../../../support/node-process.ts'
 import { until } from '../../../../support/wait.ts'
@@ -74,7 +74,7 @@ async function expectNothingShown(nodes: NodeProcess[]): Promise<void> {
 
 /** The neighbour has the same data, which proves that `fill` and the scan reach every service. */
 async function expectNothingStored(nodes: NodeProcess[]): Promise<void> {
-  const sections = SERVICES.flatMap(({ sections = [] }) => sections.map(({ name }) => name))
+  const sections = FEATURES.flatMap(({ sections = [] }) => sections.map(({ name }) => name))
   const filled = [
     ...KEY_SPACES,
     ...sections.filter((name) => name !== 'configured-rules'),
