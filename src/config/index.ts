@@ -76,9 +76,9 @@ export const API_URL_VARIABLE = 'FLOCKMQ_API_URL'
  * `CONFIG_INVALID` with one line per problem.
  */
 export function loadConfig(request: ConfigRequest): LoadedConfig {
-  const { problems, config, origins, hidden, ambiguous, warnings } = inspectConfig(request)
+  const { problems, config, origins, hidden, emptyLimits, warnings } = inspectConfig(request)
   if (problems.length > 0) throw new BrokerError('CONFIG_INVALID', problems.join('\n'))
-  return { config, origins, hidden, ambiguous, warnings }
+  return { config, origins, hidden, emptyLimits, warnings }
 }
 
 /**
@@ -96,7 +96,7 @@ export function inspectConfig(request: ConfigRequest): InspectedConfig {
   addEnvironment(layers, withDefaultData(environment, namedData))
   for (const text of typesFirst(settings, (setting) => /^connectors\.[^.=]+\.type=/.test(setting)))
     layers.addSetting(text)
-  const { values, origins, changed, hidden, ambiguous, unresolved } = layers.build()
+  const { values, origins, changed, hidden, emptyLimits, unresolved } = layers.build()
   const config = complete(values as unknown as Config, request.machine)
   applyMemoryPlan(config, request.machine, origins)
   const problems = layers.problems()
@@ -105,7 +105,7 @@ export function inspectConfig(request: ConfigRequest): InspectedConfig {
   }
   const moved = keepUnexpandedDirectory(config, layers.rawValue('node.data'))
   const knowsDataDirectory = !Array.isArray(file) && !problems.some((problem) => problem.startsWith('node.data '))
-  const result = { config, origins, hidden, ambiguous, knowsDataDirectory }
+  const result = { config, origins, hidden, emptyLimits, knowsDataDirectory }
   if (only !== undefined) return { ...result, warnings: [], problems }
   const ofRules = checkRuleList(config.rules, (path) => layers.where(path))
   problems.push(...ofRules.problems)

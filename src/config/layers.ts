@@ -71,7 +71,7 @@ export interface Built {
    * be printed.
    */
   hidden: Set<string>
-  ambiguous: Map<string, string>
+  emptyLimits: Set<string>
   /**
    * The errors from reading environment variables and secret files, by the configuration key that needed them. Each
    * affected key gets its default value.
@@ -208,9 +208,7 @@ export class Layers {
       origins: new Map(),
       changed: new Set(),
       hidden: new Set(),
-      ambiguous: new Map(
-        [...this.#emptyLimits].filter((key) => !this.#given.has(key)).map((key) => [key, EMPTY_LIMIT]),
-      ),
+      emptyLimits: this.#emptyLimits.difference(this.#given),
       unresolved: new Map(),
     }
     built.values = this.#buildTable(this.#root.options, [], {}, built)
@@ -490,7 +488,6 @@ export class Layers {
     if (result.kind === 'value') {
       built.origins.set(key, given.source)
       if (result.hidden) built.hidden.add(key)
-      if (result.ambiguity !== undefined) built.ambiguous.set(key, result.ambiguity)
       return result.value
     }
     if (result.kind !== 'absent') built.unresolved.set(key, `${given.written} (${given.place}): ${result.problem}`)

@@ -10,8 +10,8 @@ export interface LoadedConfig {
   origins: Map<string, Source | 'log-level'>
   /** The configuration keys whose values were read from secret files. Those values are never printed. */
   hidden: ReadonlySet<string>
-  /** The keys that limit stored data and have no value or a guessed one, such as `1M`, each with what to write instead. */
-  ambiguous?: ReadonlyMap<string, string> | undefined
+  /** The keys that limit stored data and are written without a value. */
+  emptyLimits?: ReadonlySet<string> | undefined
   /** One line for each setting that is valid but probably not what the operator meant. */
   warnings: string[]
 }

@@ -3,7 +3,6 @@ import { isDeepStrictEqual } from 'node:util'
 import { entryOptions, type MapOption, type OptionSpec, type OptionTable, type Reload } from '../base/options/option.ts'
 import { checkRules } from './cross-validation.ts'
 import { join, type Path } from './keys.ts'
-import { EMPTY_LIMIT } from './layers.ts'
 import type { LoadedConfig } from './loaded-config.ts'
 import { type Config, SCHEMA } from './schema.ts'
 
@@ -43,13 +42,8 @@ export function planReload(running: LoadedConfig, next: LoadedConfig): ReloadPla
       'The configuration file sets no keys any more and may be truncated: restart the node if that is intended',
     )
   }
-  const { ambiguous, warnings } = next
-  for (const [key, ambiguity] of ambiguous ?? []) {
-    const isUnchanged = running.ambiguous?.get(key) === ambiguity && !applied.includes(key)
-    if (!isUnchanged && ambiguity !== EMPTY_LIMIT)
-      problems.push(`${key}: ${ambiguity}. A wrong guess would delete data`)
-  }
-  return { effective: { config, origins, hidden, ambiguous, warnings }, applied, restartRequired, problems }
+  const { emptyLimits, warnings } = next
+  return { effective: { config, origins, hidden, emptyLimits, warnings }, applied, restartRequired, problems }
 }
 
 function usesFile({ origins }: LoadedConfig): boolean {

@@ -1,17 +1,14 @@
 import { isMapping } from '../base/options/mapping.ts'
 import { isSecret, type ScalarOption } from '../base/options/option.ts'
-import { ambiguityOf, guessOf, type OptionScalar, parseOption } from '../base/options/option-value.ts'
+import { type OptionScalar, parseOption } from '../base/options/option-value.ts'
 import { withoutPoint } from '../base/options/quantity.ts'
 import { maskUrl } from '../base/text/redaction.ts'
 import { type Environment, expandHome, expandReferences, readSecretFile, UnresolvedReference } from './references.ts'
 import { isSecretFile } from './secrets.ts'
 
 export type ReadValue =
-  /**
-   * A valid configuration value. `hidden` is true if it was read from a file and must not be printed. `ambiguity` is set only
-   * if a limit on stored data was guessed.
-   */
-  | { kind: 'value'; value: OptionScalar; hidden: boolean; warning?: string; ambiguity?: string }
+  /** A valid configuration value. `hidden` is true if it was read from a file and must not be printed. */
+  | { kind: 'value'; value: OptionScalar; hidden: boolean; warning?: string }
   /**
    * The option counts as not configured. Its value was the reference `${NAME:-}`, and the environment variable NAME is
    * unset.
@@ -107,15 +104,8 @@ function expandAndParse(spec: ScalarOption, raw: unknown, environment: Environme
     const cause = parsed.cause === null ? '' : ` (${parsed.cause})`
     return { kind: 'invalid', problem: `${shown}${source} is not allowed; must be ${parsed.allowed}${cause}` }
   }
-  const ambiguity = ambiguityOf(spec, expanded) ?? describeDecimalPoint(spec, expanded)
-  if (ambiguity !== null && spec.type === 'integer') {
-    const unit = spec.unit === 'count' ? '' : ` ${spec.unit ?? ''}`.trimEnd()
-    const shown = hidden ? 'the value in the file is ambiguous: write it in another unit' : ambiguity
-    const warning = hidden ? shown : `${shown}; it is read as ${parsed.value}${unit}`
-    const isGuess = guessOf(spec, String(expanded)) !== undefined
-    return { kind: 'value', value: parsed.value, hidden, warning, ...(isGuess && { ambiguity: shown }) }
-  }
-  return { kind: 'value', value: withHome(spec, parsed.value, environment), hidden }
+  const warning = hidden ? null : describeDecimalPoint(spec, expanded)
+  return { kind: 'value', value: withHome(spec, parsed.value, environment), hidden, ...(warning && { warning }) }
 }
 
 function withHome(spec: ScalarOption, value: OptionScalar, environment: Environment): OptionScalar {

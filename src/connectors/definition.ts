@@ -12,7 +12,7 @@ import {
   type OptionTable,
   type ScalarOption,
 } from '../base/options/option.ts'
-import { ambiguityOf, describeAllowed, findChoice, parseOption } from '../base/options/option-value.ts'
+import { describeAllowed, findChoice, parseOption } from '../base/options/option-value.ts'
 import { MASK, maskUrls } from '../base/text/redaction.ts'
 import { isTenantName } from '../domain/ids.ts'
 import { isShared, isValidTopicFilter } from '../domain/topic.ts'
@@ -273,8 +273,6 @@ function readScalar(
     problems.push({ key, problem: `must be ${parsed.allowed}${parsed.cause === null ? '' : ` (${parsed.cause})`}` })
     return spec.default
   }
-  const ambiguity = ambiguityOf(spec, input)
-  if (ambiguity !== null) problems.push({ key, problem: `must have one meaning (${ambiguity})` })
   const stored = [previous ?? []].flat()
   const unmask = (item: unknown, index = 0): unknown => {
     if (typeof item !== 'string' || !item.includes(MASK)) return item

@@ -175,7 +175,7 @@ export interface RunningFeature extends MetricSource {
 /** How a feature follows the configuration file. Only the main process of a node calls these methods. */
 export interface FeatureConfiguration {
   /** Applies the file at start-up, and after each reload. */
-  apply(config: Config, ambiguous?: LoadedConfig['ambiguous']): void
+  apply(config: Config, emptyLimits?: LoadedConfig['emptyLimits']): void
   /** Resolves when the file is in effect, or after `msMax`. At start-up, the listeners open only afterwards. */
   applied(msMax: number): Promise<void>
   /** Returns the file's definitions that are not in effect. The node refuses publishes that match one without a `problem`. */

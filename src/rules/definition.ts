@@ -2,7 +2,7 @@
 
 import { isMapping } from '../base/options/mapping.ts'
 import type { BooleanOption, IntegerOption } from '../base/options/option.ts'
-import { ambiguityOf, parseOption } from '../base/options/option-value.ts'
+import { parseOption } from '../base/options/option-value.ts'
 import { DEAD_LETTER_CONNECTOR } from '../domain/connector-inbox.ts'
 import { isShared, isValidTopicFilter } from '../domain/topic.ts'
 import { isLong } from './arithmetic.ts'
@@ -35,8 +35,6 @@ const filledText: Reader = (raw, field, refuse) => {
 
 function option(spec: BooleanOption | IntegerOption): Reader {
   return (raw, field, refuse) => {
-    const ambiguity = ambiguityOf(spec, raw)
-    if (ambiguity !== null) return refuse(field, ambiguity)
     const parsed = parseOption(spec, raw)
     return parsed.ok ? parsed.value : refuse(field, `must be ${parsed.allowed}`, parsed.cause ?? undefined)
   }

@@ -1,6 +1,6 @@
 /** The limits that a user or role can have in place of its tenant's. Every auth provider supplies them in this schema. */
 import { isMapping } from '../base/options/mapping.ts'
-import { ambiguityOf, formatInteger, parseOption } from '../base/options/option-value.ts'
+import { formatInteger, parseOption } from '../base/options/option-value.ts'
 import { SETTINGS, type TenantSettings } from './settings.ts'
 import { parseNetworks } from './user-networks.ts'
 
@@ -56,8 +56,6 @@ export function parseUserLimits(raw: unknown, fail: (problem: string) => Error):
     if (name === 'networks') return [name, parseNetworks(raw[name], fail)]
     const parsed = parseOption(USER_LIMIT_OPTIONS[name], raw[name])
     if (!parsed.ok) throw fail(`limit "${name}" must be ${parsed.allowed}${parsed.cause ? ` (${parsed.cause})` : ''}`)
-    const ambiguity = ambiguityOf(USER_LIMIT_OPTIONS[name], raw[name])
-    if (ambiguity !== null) throw fail(`limit "${name}": ${ambiguity}`)
     return [name, parsed.value]
   })
   return entries.length === 0 ? undefined : Object.fromEntries(entries)

@@ -2,7 +2,7 @@
 import { BrokerError } from '../errors.ts'
 import { isMapping } from './mapping.ts'
 import type { OptionValues, ScalarOption } from './option.ts'
-import { ambiguityOf, parseOption } from './option-value.ts'
+import { parseOption } from './option-value.ts'
 
 /** Maximum problems listed in one error message. */
 const PROBLEMS_MAX = 20
@@ -47,8 +47,6 @@ function readOption(key: string, spec: ScalarOption, given: unknown, problems: O
     problems.push({ key, problem: `must be ${parsed.allowed}${parsed.cause === null ? '' : ` (${parsed.cause})`}` })
     return null
   }
-  const ambiguity = ambiguityOf(spec, given)
-  if (ambiguity !== null) problems.push({ key, problem: `must have one meaning (${ambiguity})` })
   return parsed.value
 }
 

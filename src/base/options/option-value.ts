@@ -1,6 +1,6 @@
 import { isMapping } from './mapping.ts'
 import type { ChoiceOption, IntegerOption, ListOption, ScalarOption, StringOption } from './option.ts'
-import { findAmbiguity, parseLargerReading, parseQuantity, quantityExamples, withoutPoint } from './quantity.ts'
+import { findAmbiguity, parseQuantity, quantityExamples } from './quantity.ts'
 
 /**
  * The result of parsing a configuration value. On failure, it holds a phrase that describes the allowed values (to
@@ -12,27 +12,12 @@ export type OptionScalar = boolean | number | string | readonly string[] | Reado
 /**
  * Parses one option value from YAML, the environment or `--set`. A string is accepted for every type, so `"8091"` is a
  * valid port. Numbers may carry a unit (`10Mi`, `100k`, `1m30s`). Booleans and choices are case-insensitive.
+ * A number with two readings, such as `1M` for a duration, is refused.
  */
 export function parseOption(spec: ScalarOption, raw: unknown): ParsedOption {
   const value = readScalar(spec, raw)
   if (value !== undefined) return { ok: true, value }
   return { ok: false, allowed: describeAllowed(spec), cause: describeCause(spec, raw) }
-}
-
-/**
- * Describes why the unit of an option value is ambiguous, as in `1M` for a duration, or returns null. Such a value is
- * refused where it is typed. {@link parseOption} accepts it, so that existing files and plugins keep working, and
- * takes the reading that deletes less.
- */
-export function ambiguityOf(spec: ScalarOption, raw: unknown): string | null {
-  if (spec.type !== 'integer' || typeof raw !== 'string') return null
-  const guess = guessOf(spec, raw)
-  return findAmbiguity(raw, spec.unit) ?? (guess === undefined ? null : `${raw.trim()} is ambiguous: write ${guess}`)
-}
-
-/** Returns the larger reading that an ambiguous limit on stored data gets, or undefined if it is read as written. */
-export function guessOf(spec: IntegerOption, text: string): number | undefined {
-  return spec.retains ? parseLargerReading(text, spec.unit) : undefined
 }
 
 function readScalar(spec: ScalarOption, raw: unknown): OptionScalar | undefined {
@@ -104,19 +89,11 @@ function readChoice({ choices }: ChoiceOption, raw: unknown): string | number | 
 }
 
 function readInteger(spec: IntegerOption, raw: unknown): number | undefined {
-  const value = typeof raw === 'string' ? readQuantity(spec, raw) : raw
+  if (typeof raw === 'string' && findAmbiguity(raw, spec.unit) !== null) return undefined
+  const value = typeof raw === 'string' ? parseQuantity(raw, spec.unit) : raw
   if (typeof value !== 'number' || !Number.isSafeInteger(value)) return undefined
   if (value === 0 && spec.allowsZero) return 0
   return value >= spec.min && value <= spec.max ? value : undefined
-}
-
-function readQuantity(spec: IntegerOption, text: string): number | undefined {
-  const value = parseQuantity(text, spec.unit)
-  if (!spec.retains || value === undefined || value > spec.max) return value
-  const guess = guessOf(spec, text)
-  if (guess !== undefined) return Math.min(spec.max, guess)
-  // `1.100GiB` is no whole number of bytes, but a released version starts with it.
-  return withoutPoint(text) === null ? value : Math.ceil(value)
 }
 
 function isByteUnit({ unit }: IntegerOption): boolean {
@@ -169,6 +146,8 @@ function describeCause(spec: ScalarOption, raw: unknown): string | null {
     return takesText && isMisread ? 'put it in quotes if it is text' : null
   }
   if (typeof raw !== 'string') return null
+  const ambiguity = findAmbiguity(raw, spec.unit)
+  if (ambiguity !== null) return ambiguity
   const value = parseQuantity(raw, spec.unit)
   if (value === undefined) return `unknown number format or unit; write ${quantityExamples(spec.unit)}`
   if (String(value) === raw.trim()) return null

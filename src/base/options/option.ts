@@ -66,7 +66,7 @@ export interface IntegerOption extends Scalar {
   /** True if 0 is allowed although `min` is higher. It stands for no limit. */
   readonly allowsZero?: true
   readonly unit?: OptionUnit
-  /** True if a lower value deletes data. An ambiguous value then gets its larger reading, and a reload refuses a new one. */
+  /** True if a lower value deletes data. */
   readonly retains?: true
   /** Words that are accepted in place of a number, in any letter case. */
   readonly keywords?: readonly string[]

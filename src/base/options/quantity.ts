@@ -81,20 +81,6 @@ export function findAmbiguity(text: string, unit: OptionUnit | undefined): strin
   return either(`${inBytes(count)} for bytes, or ${inBytes(toNumber(count) / 8)} for bits`)
 }
 
-/**
- * Returns the larger reading of a quantity that has two, or undefined: `1M` as 30 days, and `10.000` as 10,000. A point
- * before a unit is always a decimal point. Without a unit it cannot be meant as one, because options are integers.
- */
-export function parseLargerReading(text: string, unit: OptionUnit | undefined): number | undefined {
-  if (parseQuantity(text, unit) === undefined) return undefined
-  const given = text.trim()
-  if (THOUSANDS.exec(given)?.[3] === '') return Number(withoutPoint(given))
-  if ((unit !== 'seconds' && unit !== 'ms') || !MONTHS.test(given)) return undefined
-  const months = MONTHS.exec(given)!
-  const rest = given.slice(months[0].length)
-  return parseQuantity(`${rounded(toNumber(months[1]!) * 30)}d${rest}`, unit)
-}
-
 /** Returns `1095d` for `1.095d`, or null unless the point looks like a separator of thousands. */
 export function withoutPoint(text: string): string | null {
   return THOUSANDS.test(text.trim()) ? text.trim().replace('.', '') : null

@@ -7,6 +7,7 @@ import { entryOptions, isKeyword, isSecret, type OptionSpec, type OptionTable } 
 import { isWildcard } from '../../cluster/underlay/shell/addresses.ts'
 import { usageError } from '../../command/exit.ts'
 import { type LoadedConfig, maskConfig } from '../../config/index.ts'
+import { EMPTY_LIMIT } from '../../config/layers.ts'
 import { SCHEMA } from '../../config/schema.ts'
 import { literal } from '../init/config-text.ts'
 import { type Attachments, readNamedFile, withoutPrivateKeys } from './attachments.ts'
@@ -41,11 +42,11 @@ const PORT = /^((api|cluster|rpc|mqtt\.listeners\..+)\.port|node\.workerPortsFro
 const MODULE = /^(plugins\.\w+|mqtt\.listeners\..+\.auth)$/
 
 export function deriveSettings(
-  { config, origins, hidden, ambiguous }: LoadedConfig,
+  { config, origins, hidden, emptyLimits }: LoadedConfig,
   { replaced, portOffset, attachments }: Derivation,
 ): { settings: Values; warnings: string[] } {
   const warnings = new Set<string>()
-  const problems = Array.from(ambiguous ?? [], ([key, advice]) => `${key}: ${advice}`)
+  const problems = Array.from(emptyLimits ?? [], (key) => `${key}: ${EMPTY_LIMIT}`)
 
   function derive(setting: Setting): Values {
     const { key, name, value, section } = setting

@@ -19,7 +19,7 @@ export interface ReloadTarget {
   apply(
     config: Config,
     previous: Config,
-    keys: Pick<LoadedConfig, 'ambiguous' | 'hidden' | 'origins'>,
+    keys: Pick<LoadedConfig, 'emptyLimits' | 'hidden' | 'origins'>,
   ): Promise<string[]>
   /** Returns the features' warnings about a change that was applied. */
   warnings(before: Config, after: Config): string[]

@@ -72,7 +72,7 @@ export const streamFeature = {
 
 function configurationOf({ catalog }: StreamNode): FeatureConfiguration {
   return {
-    apply: (config, ambiguous) => catalog.configure(config.streams, ambiguous),
+    apply: (config, emptyLimits) => catalog.configure(config.streams, emptyLimits),
     applied: (msMax) => catalog.configured(msMax),
     pending: () => catalog.notInEffect(),
     conflicts: (config) => catalog.conflicts(config.streams),

@@ -1,7 +1,7 @@
 import type { Static } from '@sinclair/typebox'
 import { BrokerError, invalidArgument } from '../../base/errors.ts'
 import { quoted } from '../../base/options/option-mapping.ts'
-import { ambiguityOf, parseOption } from '../../base/options/option-value.ts'
+import { parseOption } from '../../base/options/option-value.ts'
 import {
   CLUSTER_LIMIT_NAMES,
   CLUSTER_LIMITS,
@@ -67,8 +67,9 @@ function parseLimit(given: string, raw: unknown): { name: ClusterLimitName; valu
     throw invalidArgument(`Unknown limit ${quoted(given)}: expected one of ${CLUSTER_LIMIT_NAMES.join(', ')}`)
   if (raw === null) return { name, value: null }
   const parsed = parseOption(CLUSTER_LIMITS[name], raw)
-  if (!parsed.ok) throw invalidArgument(`Limit "${name}" must be ${parsed.allowed}, not ${quoted(String(raw))}`)
-  const ambiguity = ambiguityOf(CLUSTER_LIMITS[name], raw)
-  if (ambiguity !== null) throw invalidArgument(`Limit "${name}": ${ambiguity}`)
+  if (!parsed.ok) {
+    const cause = parsed.cause === null ? '' : ` (${parsed.cause})`
+    throw invalidArgument(`Limit "${name}" must be ${parsed.allowed}, not ${quoted(String(raw))}${cause}`)
+  }
   return { name, value: Number(parsed.value) }
 }

@@ -1,7 +1,6 @@
 import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
-import { ambiguityOf } from '../../base/options/option-value.ts'
 import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import { DEFAULT_TENANT, type TenantId } from '../../domain/ids.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
@@ -170,10 +169,6 @@ function parseChanges(given: SettingsChange['settings']): { set: Partial<TenantS
   const valued = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== null))
   const unknown = unset.filter((name) => !Object.hasOwn(SETTINGS, name)).map((name) => [name, ''])
   const { settings, errors } = parseSettings({ ...valued, ...Object.fromEntries(unknown) })
-  for (const name of Object.keys(settings) as SettingName[]) {
-    const ambiguity = ambiguityOf(SETTINGS[name], valued[name])
-    if (ambiguity !== null) errors.push(`Setting "${name}": ${ambiguity}`)
-  }
   if (errors.length > 0) throw new BrokerError('INVALID_ARGUMENT', `Cannot change settings: ${errors.join('; ')}`)
   return { set: settings, unset: unset as SettingName[] }
 }

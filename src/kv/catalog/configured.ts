@@ -51,8 +51,8 @@ export interface FileRules<Entry, Definition> {
 }
 
 export interface FileDefinition extends Named {
-  /** The maximums that are empty or guessed. They never lower a stored one. */
-  guesses?: readonly string[]
+  /** The maximums that are written without a value. They never lower a stored one. */
+  emptyFields?: readonly string[]
 }
 
 interface ConfiguredParts<Entry extends CatalogEntry> extends FollowerParts {
@@ -100,7 +100,7 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
           ),
         keeps: (key, field, from, to) => {
           if (to === undefined) return from === (this.#inherited(key, field) ?? from)
-          return this.#definitions.get(key)?.guesses?.includes(field) === true && keepsLess(from, to)
+          return this.#definitions.get(key)?.emptyFields?.includes(field) === true && keepsLess(from, to)
         },
         holds: (key, field) => this.#held.get(key)?.has(field) === true,
         accepts: (key, node, field) =>

@@ -22,7 +22,7 @@ export interface FollowedConfiguration {
   postponed: Postponed | null
 }
 
-type Postponed = { config: LoadedConfig['config']; ambiguous: LoadedConfig['ambiguous'] | undefined }
+type Postponed = { config: LoadedConfig['config']; emptyLimits: LoadedConfig['emptyLimits'] | undefined }
 
 /**
  * Stores what the configuration file defines in the cluster, and starts the connectors. While a baseline gate is kept
@@ -46,18 +46,18 @@ export async function applyConfiguration(
     clock,
   })
   stops.push(() => pending.stop())
-  const postponed = { config, ambiguous: context.configSource?.initial.ambiguous }
+  const postponed = { config, emptyLimits: context.configSource?.initial.emptyLimits }
   const followed: FollowedConfiguration = { configurations, pending, settings, firstUser: null, postponed }
   // A postponed start may still be adding steps when the shutdown has taken the node's list.
   const ownStops: Stops = []
   stops.push(() => stopInReverse(ownStops))
   const start = async (): Promise<void> => {
-    const { config, ambiguous } = followed.postponed!
+    const { config, emptyLimits } = followed.postponed!
     followed.postponed = null
     const parts = { ...node, config, stops: ownStops }
     connectors.manager.start()
     await settings.apply(config)
-    for (const each of configurations) each.apply(config, ambiguous)
+    for (const each of configurations) each.apply(config, emptyLimits)
     await Promise.all([
       startFirstUser(parts).then((firstUser) => (followed.firstUser = firstUser)),
       ...configurations.map((each) => each.applied(CONFIGURED_MS_MAX)),
@@ -75,11 +75,11 @@ export async function applyConfiguration(
 /** Applies the settings and definitions of a reloaded file. */
 export async function reloadSettings(
   { plugins, ranges, configured }: NodeParts & { configured: FollowedConfiguration | null },
-  { config, hidden, ambiguous }: Pick<LoadedConfig, 'config' | 'hidden' | 'ambiguous'>,
+  { config, hidden, emptyLimits }: Pick<LoadedConfig, 'config' | 'hidden' | 'emptyLimits'>,
 ): Promise<void> {
   plugins.settings.configure(config.tenants)
   ranges.clusterSettings.publish(reportOf({ config, hidden }))
-  if (configured?.postponed) return void (configured.postponed = { config, ambiguous })
+  if (configured?.postponed) return void (configured.postponed = { config, emptyLimits })
   await Promise.all([configured?.settings.apply(config), configured?.firstUser?.apply(config)])
-  for (const each of configured?.configurations ?? []) each.apply(config, ambiguous)
+  for (const each of configured?.configurations ?? []) each.apply(config, emptyLimits)
 }

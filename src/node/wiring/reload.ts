@@ -60,7 +60,7 @@ async function apply(
   parts: ReloadParts,
   config: Config,
   previous: Config,
-  keys: Pick<LoadedConfig, 'ambiguous' | 'hidden' | 'origins'>,
+  keys: Pick<LoadedConfig, 'emptyLimits' | 'hidden' | 'origins'>,
 ): Promise<string[]> {
   const { context, cluster, plugins, configured, logLevels, mqtt, listening } = parts
   const api = await parts.api()

@@ -9,27 +9,28 @@ import type { CatalogRecord } from './records.ts'
 /** The `streams` section of a configuration, by name. */
 export type ConfiguredOptions = Readonly<Record<string, StreamOptions>>
 
-/** The configuration keys, such as `streams.NAME.retentionMs`, whose value is empty or was guessed. */
-export type AmbiguousKeys = Pick<ReadonlySet<string>, 'has'>
-
 const RETENTIONS = ['retentionMs', 'retentionBytes'] as const
 /** Longer filters are recorded as a digest, because the record has them once for each node. */
 const FILTERS_LENGTH_MAX = 256
 
 export type ConfiguredStream = StreamDefinition & FileDefinition
 
-export function configuredStreams(configured: ConfiguredOptions, ambiguous?: AmbiguousKeys): ConfiguredStream[] {
+/** @param emptyLimits the configuration keys without a value, such as `streams.NAME.retentionMs` */
+export function configuredStreams(
+  configured: ConfiguredOptions,
+  emptyLimits?: ReadonlySet<string>,
+): ConfiguredStream[] {
   return Object.entries(configured).map(([name, options]) => {
     const definition = streamDefinition(name, options)
-    const guesses = RETENTIONS.filter((field) => ambiguous?.has(`streams.${name}.${field}`))
-    return guesses.length === 0 ? definition : { ...definition, guesses }
+    const emptyFields = RETENTIONS.filter((field) => emptyLimits?.has(`streams.${name}.${field}`))
+    return emptyFields.length === 0 ? definition : { ...definition, emptyFields }
   })
 }
 
 export function streamFileRules(changes: StreamChanges): FileRules<CatalogRecord, ConfiguredStream> {
   return {
     fieldsOf,
-    recordOf({ guesses: _, ...definition }, stored, value) {
+    recordOf({ emptyFields: _, ...definition }, stored, value) {
       if (stored === null) return changes.created(definition)
       const { filters } = fieldOf(stored.filters) === value.filters ? stored : definition
       return redefined(stored, { ...definition, ...value, filters })

@@ -10,7 +10,6 @@ import type { Stream, StreamDefinition, StreamStore } from '../contract.ts'
 import { checkedStreamDefinition, isStreamName } from '../definition.ts'
 import { type ChangeParts, redefined, StreamChanges } from './changes.ts'
 import {
-  type AmbiguousKeys,
   type ConfiguredOptions,
   type ConfiguredStream,
   configuredStreams,
@@ -92,8 +91,8 @@ export class StreamCatalog implements MetricSource {
   }
 
   /** Sets the streams of this node's configuration. They are stored in the background. */
-  configure(streams: ConfiguredOptions, ambiguous?: AmbiguousKeys): void {
-    this.#configured.replace(configuredStreams(streams, ambiguous))
+  configure(streams: ConfiguredOptions, emptyLimits?: ReadonlySet<string>): void {
+    this.#configured.replace(configuredStreams(streams, emptyLimits))
   }
 
   /** Waits until the streams of this node's configuration are recording, for at most `msMax`. */

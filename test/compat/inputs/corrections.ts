@@ -13,7 +13,6 @@ interface Correction {
 }
 
 const isRefused = (today: unknown) => today === REFUSED
-const GUESSED = /(retention(Ms|Seconds)|ExpirySecondsMax) [\d._]+M$|(retention|queue|backlog|Expiry)\S* \d+\.000$/i
 
 export const CORRECTIONS: readonly Correction[] = [
   {
@@ -28,20 +27,6 @@ export const CORRECTIONS: readonly Correction[] = [
     releases: ['a8d99db', '50485092'],
     kinds: ['flag'],
     input: / (\d+\.000\D*|[\d._]+(M|m|Mb))$/,
-    isRight: isRefused,
-  },
-  {
-    documented: 'takes the larger reading',
-    releases: ['a8d99db', '50485092', 'fa4c17ad'],
-    kinds: ['config'],
-    input: GUESSED,
-    isRight: (today, before) => Number(today) > Number(before),
-  },
-  {
-    documented: 'a reload refuses a new one',
-    releases: ['50485092', 'fa4c17ad'],
-    kinds: ['reload'],
-    input: GUESSED,
     isRight: isRefused,
   },
   {
@@ -121,5 +106,19 @@ export const CORRECTIONS: readonly Correction[] = [
     kinds: ['config', 'reload'],
     input: /backlog\.(messages|bytes)Max ~?$/,
     isRight: (today) => today === 10 ** 9 || today === 2 ** 40,
+  },
+  {
+    documented: 'The configuration refuses ambiguous values',
+    releases: RELEASES,
+    kinds: ['config', 'reload'],
+    input: / (\d+\.000\D*|[\d._]+Mb|"86\.400")$|(Ms|Seconds\w*) [\d._]+M$|essagesMax [\d._]+m$/,
+    isRight: isRefused,
+  },
+  {
+    documented: 'must come to a whole number',
+    releases: RELEASES,
+    kinds: ['config', 'reload'],
+    input: /(retention|queue|backlog)\S* 1\.100(Mi|GiB|Ki)$|(Expiry|Retention)Seconds\w* 1\.(125m|1(00|25)m?s)$/,
+    isRight: isRefused,
   },
 ]

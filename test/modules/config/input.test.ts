@@ -309,10 +309,7 @@ describe('warnings', () => {
     [[`cluster.secret=${SECRET},hush`], 'cluster.secret: is shorter'],
     [['api.token=$A_LONG_VARIABLE_NAME'], '$NAME is not expanded'],
     [['node.data=$HOME/a'], '$NAME is not expanded'],
-    [
-      ['tenants.default.sessionExpirySecondsMax=1M'],
-      'write 1m for minutes, or 30d for months; it is read as 2592000 seconds',
-    ],
+    [['tenants.default.sessionExpirySecondsMax=1.095d'], 'has a decimal point: for thousands, write 1095d'],
     [['streams.s.filters=site/*/state'], 'streams.s.filters: "site/*/state" has a level that is not a wildcard'],
     [['connectors.c.type=http', 'connectors.c.url=http://127.0.0.1/', 'connectors.c.out.0.filter=a,b'], 'not a list'],
   ])('%j', (set, warning) => {

@@ -17,36 +17,29 @@ function load(settings: string[], yaml = '{}', environment = {}) {
 }
 
 test.each([
-  ['streams.s.retentionMs', '1M', 30 * DAY_MS],
-  ['streams.s.retentionMs', '9999M', 36_500 * DAY_MS],
-  ['tenants.a.sessionExpirySecondsMax', '6M', 180 * 86_400],
-  ['tenants.a.presenceRetentionSeconds', '1M', 30 * 86_400],
-  ['tenants.a.queueMessagesMax', '100.000', 100_000],
-])('%s: %s gets its larger reading at start, and is refused by a reload', (key, text, expected) => {
-  const path = key.split('.')
-  const yaml = path.reduceRight((inner, name) => `{ ${name}: ${inner} }`, text)
+  ['streams.s.retentionMs', '1M', '1m for minutes, or 30d for months'],
+  ['streams.s.retentionMs', '2.000d', '2000d or 2d'],
+  ['streams.s.retentionBytes', '8Gb', '8GB for bytes, or 1GB for bits'],
+  ['tenants.a.sessionExpirySecondsMax', '6M', '6m for minutes, or 180d for months'],
+  ['tenants.a.keepAliveSecondsMax', '1M', '1m for minutes, or 30d for months'],
+  ['tenants.a.queueMessagesMax', '100.000', '100000 or 100'],
+  ['tenants.a.queueMessagesMax', '5m', '5M for millions'],
+  ['api.port', '1.000', '1000 or 1'],
+])('%s: %s is refused with its choices, wherever it is written', (key, text, choices) => {
+  const yaml = key.split('.').reduceRight((inner, name) => `{ ${name}: ${inner} }`, text)
   const secret = join(temporaryFolder(), 'value')
   writeFileSync(secret, text)
-  for (const next of [
-    load([STREAM], yaml),
-    load([STREAM, `${key}=${text}`]),
-    load([STREAM, `${key}=\${VALUE}`], '{}', { VALUE: text }),
-    load([STREAM, `${key}=\${file:${secret}}`]),
-  ]) {
-    expect(next.config).toHaveProperty(path, expected)
-    expect(next.warnings).toContainEqual(expect.stringContaining('is ambiguous'))
-    expect(planReload(load([STREAM]), next).problems).toEqual([expect.stringMatching(`^${key}: .*is ambiguous`)])
-    expect(planReload(next, next).problems).toEqual([])
-  }
+  const problem = new RegExp(`${key} .*${text} is ambiguous: write ${choices}`)
+  expect(() => load([STREAM], yaml)).toThrow(problem)
+  expect(() => load([STREAM, `${key}=${text}`])).toThrow(problem)
+  expect(() => load([STREAM, `${key}=\${VALUE}`], '{}', { VALUE: text })).toThrow(problem)
+  expect(() => load([STREAM, `${key}=\${file:${secret}}`])).toThrow(problem)
 })
 
 test.each([
   ['retentionMs', '1.125d', 1.125 * DAY_MS],
-  ['retentionMs', '2.000d', 2 * DAY_MS],
   ['retentionMs', '', 7 * DAY_MS],
   ['retentionBytes', '1.125GiB', 1.125 * 2 ** 30],
-  ['retentionBytes', '1.100MiB', 1_153_434],
-  ['retentionBytes', '8Gb', 8e9],
 ])('%s: %s is %d, with a warning, also in a reload', (key, text, expected) => {
   const next = load([STREAM], `streams: { s: { ${key}: ${text} } }`)
   expect(next.config.streams.s).toHaveProperty(key, expected)
@@ -54,31 +47,34 @@ test.each([
   expect(planReload(load([STREAM]), next).problems).toEqual([])
 })
 
-test('clear values and options that delete nothing keep their meaning', () => {
-  const next = load([STREAM, 'streams.s.retentionMs=1H30M', 'tenants.a.keepAliveSecondsMax=1M'])
+test('a capital letter with only one reading is accepted', () => {
+  const next = load([STREAM, 'streams.s.retentionMs=1H30M', 'tenants.a.queueMessagesMax=2M'])
   expect(next.config).toMatchObject({
     streams: { s: { retentionMs: 5_400_000 } },
-    tenants: { a: { keepAliveSecondsMax: 60 } },
+    tenants: { a: { queueMessagesMax: 2_000_000 } },
   })
   expect(planReload(load([]), next).problems).toEqual([])
 })
 
-test("a plugin's ambiguous setting gets its larger reading", () => {
-  expect(parseSettings({ sessionExpirySecondsMax: '1M' }).settings).toEqual({ sessionExpirySecondsMax: 30 * 86_400 })
+test("a plugin's ambiguous setting is reported and not applied", () => {
+  expect(parseSettings({ sessionExpirySecondsMax: '1M' })).toEqual({
+    settings: {},
+    errors: [expect.stringContaining('1M is ambiguous')],
+  })
 })
 
-test('a restart with an ambiguous retention keeps a longer stored one', async () => {
+test('a restart with an empty retention keeps a longer stored one', async () => {
   const data = temporaryFolder()
   for (const [retentionMs, days] of [
     ['365d', 365],
-    ['1M', 365],
+    [null, 365],
     ['1.125d', 1.125],
   ] as const) {
-    const filters = [retentionMs]
+    const filters = [String(retentionMs)]
     const broker = await startBroker({
       node: { data },
       log: { level: 'error' },
-      streams: { s: { filters, retentionMs } },
+      streams: { s: { filters, retentionMs: retentionMs as string } },
     })
     const show = async () => (await fetch(`${broker.addresses.api}/api/v1/tenants/default/streams/s`)).json()
     await until(async () => expect(await show()).toMatchObject({ filters, retentionMs: days * DAY_MS })).finally(() =>

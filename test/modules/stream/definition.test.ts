@@ -38,7 +38,7 @@ test.each([
   [{ filters: Array.from({ length: 33 }, (_, at) => `${at}`) }, 'at most 32 items'],
   [{ filters: ['a'.repeat(8_192)] }, 'at most 8192 bytes'],
   [{ filters: ['a'], retentionMs: 0 }, 'retentionMs: must be'],
-  [{ filters: ['a'], retentionMs: '1M' }, 'must have one meaning'],
+  [{ filters: ['a'], retentionMs: '1M' }, '1M is ambiguous'],
   [{ filters: ['a'], partitions: 65 }, 'partitions: must be'],
   [{ filters: ['a'], retention: '1d' }, '"retention": unknown key'],
   [{ filters: ['a'], tenant: 'other' }, 'but the request is for tenant "acme"'],

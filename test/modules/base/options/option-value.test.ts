@@ -41,7 +41,7 @@ const good: [ScalarOption, unknown, unknown][] = [
   [amount, '100k', 100_000],
   [amount, '1.5M', 1_500_000],
   [amount, '64Ki', 65_536],
-  [seconds, '10M', 600],
+  [seconds, '10MIN', 600],
   [seconds, '1m30s', 90],
   [seconds, '1h 30min', 5400],
   [ms, '1s500ms', 1500],
