@@ -7,8 +7,9 @@ import { createRequire } from 'node:module'
 
 const require = createRequire(import.meta.url)
 
+/** The WHATWG Encoding Standard, of which Node.js lacks the part that reads a byte order mark. */
+export const encoding = lazy<typeof import('@exodus/bytes/encoding-lite.js')>('@exodus/bytes/encoding-lite.js')
 export const grpcJs = lazy<typeof import('@grpc/grpc-js')>('@grpc/grpc-js')
-export const httpsProxyAgent = lazy<typeof import('https-proxy-agent')>('https-proxy-agent')
 export const pg = lazy<typeof import('pg')>('pg')
 export const promClient = lazy<typeof import('prom-client')>('prom-client')
 export const protobuf = lazy<typeof import('protobufjs')>('protobufjs')

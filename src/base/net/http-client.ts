@@ -7,16 +7,16 @@ import {
 } from 'node:http'
 import { Agent as HttpsAgent, request as httpsRequest, type RequestOptions } from 'node:https'
 import { unescape as percentDecode } from 'node:querystring'
-import { type ConnectionOptions, checkServerIdentity } from 'node:tls'
+import type { ConnectionOptions } from 'node:tls'
 import { BrokerError } from '../errors.ts'
 import type { Clock } from '../time/clock.ts'
-import { createTunnelAgent, hostOf, portOf, proxyFor, serverNameOf } from './http-proxy.ts'
+import { hostOf, portOf, proxyFor, serverNameOf, TunnelAgent } from './http-proxy.ts'
 import { InvalidPluginResponse } from './invalid-response.ts'
 
 /** The settings that all HTTP clients of a node share. */
 export interface HttpEnvironment {
   userAgent: string
-  /** The environment variables that choose a proxy and the trusted CAs. */
+  /** The environment variables that choose a proxy. */
   variables: Readonly<Record<string, string | undefined>>
 }
 
@@ -95,6 +95,8 @@ export class HttpClient {
   readonly #name: string
   /** For each HTTP call in flight, a function that aborts the call with an error. */
   readonly #inFlight = new Set<(error: Error) => void>()
+  /** The calls that wait for a connection. The agent cannot queue them, because it does not count pending tunnels. */
+  readonly #waiting = new Set<() => void>()
 
   /** Throws CONFIG_INVALID for an invalid URL, header or proxy variable. */
   constructor(options: HttpClientOptions) {
@@ -117,12 +119,14 @@ export class HttpClient {
    * UNAVAILABLE or TIMEOUT if there is none, and with {@link InvalidPluginResponse} if a successful one is too long.
    */
   call(body: string | Buffer | null, overrides: HttpCallOptions = {}): Promise<HttpClientResponse> {
-    const { clock, deadlineMs } = this.#options
+    const { clock, connectionsMax, deadlineMs } = this.#options
     return new Promise((resolve, reject) => {
       let request: ClientRequest | undefined
       const settle = () => {
         cancel()
-        return this.#inFlight.delete(fail)
+        if (!this.#inFlight.delete(fail)) return false
+        if (!this.#waiting.delete(send)) this.#sendNext()
+        return true
       }
       const fail = (error: Error): void => {
         if (!settle()) return
@@ -130,8 +134,12 @@ export class HttpClient {
         request?.destroy()
       }
       const send = (): void => {
-        const sent = this.#open(body, overrides)
-        request = sent
+        try {
+          request = this.#open(body, overrides)
+        } catch (error) {
+          return fail(error as Error)
+        }
+        const sent = request
         sent.on('error', (error) => {
           // A server may close an idle keep-alive connection just as the client reuses it. Such a reset does not mean
           // that the server failed this request.
@@ -151,16 +159,22 @@ export class HttpClient {
         sent.end(body ?? undefined)
       }
       let hasResponse = false
-      send()
       const cancel = clock.after(deadlineMs, () => fail(this.#error('TIMEOUT', `no response within ${deadlineMs} ms`)))
-      this.#inFlight.add(fail)
+      if (this.#inFlight.add(fail).size <= connectionsMax) send()
+      else this.#waiting.add(send)
     })
   }
 
   /** Fails the HTTP calls in flight and closes their connections. */
   close(): void {
+    this.#waiting.clear()
     for (const fail of this.#inFlight) fail(this.#error('UNAVAILABLE', 'the node is stopping'))
     this.#route.options.agent.destroy()
+  }
+
+  #sendNext(): void {
+    const [send] = this.#waiting
+    if (send !== undefined && this.#waiting.delete(send)) send()
   }
 
   #open(body: string | Buffer | null, overrides: HttpCallOptions): ClientRequest {
@@ -257,7 +271,6 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
     const { send, options } = connectTo(url)
     return { send, options: { ...options, ...client.tls, path, headers } }
   }
-  const proxyHeaders = { 'user-agent': userAgent, ...basicCredentials('proxy-authorization', proxy) }
   if (url.protocol === 'http:') {
     // Send an `http:` request to the proxy for forwarding, instead of opening a CONNECT tunnel. Proxies commonly allow
     // tunnels only to port 443.
@@ -270,33 +283,12 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
         ...options,
         servername,
         path: url.origin + path,
-        headers: { host: url.host, ...proxyHeaders, ...headers },
+        headers: { host: url.host, ...basicCredentials('proxy-authorization', proxy), ...headers },
       },
     }
   }
-  const host = hostOf(url)
-  return {
-    send: httpsRequest,
-    options: {
-      ...client.tls,
-      // Set the protocol explicitly. Otherwise the proxy agent guesses it from the call stack, and fails to reuse its
-      // pooled connections.
-      protocol: 'https:',
-      host,
-      port: portOf(url),
-      path,
-      headers,
-      agent: createTunnelAgent(proxy, {
-        ...pool,
-        clock,
-        deadlineMs,
-        headers: proxyHeaders,
-        // Verify the certificate against the target host explicitly. If the target is an IP address, the proxy agent
-        // passes no server name, and TLS would verify against the proxy's name.
-        checkServerIdentity: (_name, certificate) => checkServerIdentity(client.tls?.servername ?? host, certificate),
-      }),
-    },
-  }
+  const agent = new TunnelAgent(proxy, { ...pool, clock, deadlineMs })
+  return { send: httpsRequest, options: { ...client.tls, host: hostOf(url), port: portOf(url), path, headers, agent } }
 }
 
 /** Returns the Basic authentication header for the user name and password in a URL, if it has any. */
@@ -324,6 +316,7 @@ function isClassified(error: Error): boolean {
 }
 
 /** Returns the system error code, such as ECONNREFUSED, or else the message. */
-function codeOf(error: Error): string {
-  return (error as NodeJS.ErrnoException).code ?? error.message
+function codeOf({ code, message, statusCode }: NodeJS.ErrnoException & { statusCode?: number }): string {
+  if (code !== 'ERR_PROXY_TUNNEL') return code ?? message
+  return statusCode === undefined ? message : `the proxy refused with status ${statusCode}`
 }

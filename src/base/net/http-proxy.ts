@@ -1,11 +1,8 @@
-import { once } from 'node:events'
-import { type Agent, request as httpRequest, type IncomingMessage } from 'node:http'
-import { request as httpsRequest } from 'node:https'
-import { BlockList, isIP, type Socket } from 'node:net'
-import { type ConnectionOptions, connect as connectTls } from 'node:tls'
-import type { HttpsProxyAgent } from 'https-proxy-agent'
+import { Agent, type RequestOptions } from 'node:https'
+import { BlockList, isIP } from 'node:net'
+import { unescape as percentDecode } from 'node:querystring'
+import type { Duplex } from 'node:stream'
 import { BrokerError } from '../errors.ts'
-import { httpsProxyAgent } from '../io/libraries.ts'
 import type { Clock } from '../time/clock.ts'
 import { isLoopback } from './loopback.ts'
 
@@ -14,6 +11,7 @@ export type Variables = Readonly<Record<string, string | undefined>>
 /**
  * Returns the proxy for a URL according to `http_proxy`, `https_proxy` and `no_proxy` (lower case first, then upper case), or
  * null for a direct connection. Loopback is always direct, because the proxy would reach its own machine.
+ * Node.js does not make this choice, because its `no_proxy` knows neither CIDR ranges nor the subdomains of a plain domain.
  *
  * Throws CONFIG_INVALID if the variable that applies is unusable. Its value is not shown: it may hold a password.
  */
@@ -60,70 +58,48 @@ function isInRange(host: string, range: string): boolean {
 
 interface TunnelOptions {
   clock: Clock
-  /** Time limit for the proxy's response to an HTTP CONNECT request. */
+  /** Time limit for opening a tunnel, including its TLS handshake. */
   deadlineMs: number
-  headers: Record<string, string>
   maxSockets: number
   maxFreeSockets: number
-  /** Verifies the target's certificate. As an option of each request, it would stop Node.js from pooling tunnels. */
-  checkServerIdentity: NonNullable<ConnectionOptions['checkServerIdentity']>
 }
 
 /**
- * Reaches HTTPS servers through a proxy's CONNECT tunnels. `HttpsProxyAgent` only pools them here: its own CONNECT has no
- * deadline and cannot be cancelled. A proxy that never completes its response would occupy the pool permanently.
+ * Reaches HTTPS servers through a proxy's CONNECT tunnels. Node.js opens them. This class closes those that it would leave
+ * open: a refused one, and one that is still pending at the deadline or when the agent is destroyed.
  */
-export function createTunnelAgent(proxy: URL, tunnel: TunnelOptions): Agent {
-  const { clock, deadlineMs, checkServerIdentity, headers, ...options } = tunnel
-  const pending = new Set<AbortController>()
-  class TunnelAgent extends httpsProxyAgent().HttpsProxyAgent<string> {
-    override async connect(...[request, target]: Parameters<HttpsProxyAgent<string>['connect']>): Promise<Socket> {
-      // After a failed tunnel, the agent opens one for the next queued request, even if that has ended meanwhile.
-      if (request.destroyed) throw new Error('the request has ended')
-      const connecting = new AbortController()
-      const cancel = clock.after(deadlineMs, () => connecting.abort())
-      pending.add(connecting)
-      try {
-        const { host = '', port, path: _, ...tls } = target as ConnectionOptions
-        const authority = `${isIP(host) === 6 ? `[${host}]` : host}:${port}`
-        const socket = await openTunnel(proxy, authority, headers, connecting.signal)
-        return connectTls({ servername: serverNameOf(host), ...tls, socket, checkServerIdentity })
-      } finally {
-        cancel()
-        pending.delete(connecting)
-      }
-    }
+export class TunnelAgent extends Agent {
+  readonly #clock: Clock
+  readonly #deadlineMs: number
+  readonly #pending = new Set<Duplex>()
 
-    override destroy(): void {
-      for (const connecting of pending) connecting.abort()
-      super.destroy()
-    }
+  constructor(proxy: URL, { clock, deadlineMs, ...pool }: TunnelOptions) {
+    // Node.js throws on a `%` that begins no escape.
+    const [username, password] = [proxy.username, proxy.password].map((text) => encodeURIComponent(percentDecode(text)))
+    super({ ...pool, keepAlive: true, proxyEnv: { https_proxy: `${proxy.protocol}//${username}:${password}@${proxy.host}` } })
+    this.#clock = clock
+    this.#deadlineMs = deadlineMs
   }
-  return new TunnelAgent(proxy.origin, { ...options, keepAlive: true })
-}
 
-/** Sends CONNECT with the HTTP client of Node.js, which limits the headers of a response to 16 KiB. */
-async function openTunnel(
-  proxy: URL,
-  authority: string,
-  headers: Record<string, string>,
-  signal: AbortSignal,
-): Promise<Socket> {
-  const request = (proxy.protocol === 'https:' ? httpsRequest : httpRequest)({
-    host: hostOf(proxy),
-    port: portOf(proxy),
-    servername: serverNameOf(hostOf(proxy)),
-    method: 'CONNECT',
-    path: authority,
-    headers: { ...headers, host: authority, connection: 'keep-alive' },
-    agent: false,
-    signal,
-  })
-  request.on('error', () => {}).end()
-  const [{ statusCode }, socket] = (await once(request, 'connect', { signal })) as [IncomingMessage, Socket]
-  if (statusCode === 200) return socket
-  socket.destroy()
-  throw new Error(`the proxy refused with status ${statusCode}`)
+  override createConnection(options: RequestOptions, opened?: (error: Error | null, tunnel: Duplex) => void): Duplex {
+    const settle = () => {
+      cancel()
+      this.#pending.delete(socket)
+    }
+    const socket = super.createConnection(options, (error, tunnel) => {
+      settle()
+      if (error) socket.destroy()
+      opened?.(error, tunnel)
+    })!
+    const cancel = this.#clock.after(this.#deadlineMs, () => socket.destroy())
+    this.#pending.add(socket.once('close', settle))
+    return socket
+  }
+
+  override destroy(): void {
+    for (const socket of this.#pending) socket.destroy()
+    super.destroy()
+  }
 }
 
 /** SNI must not carry an IP address. */

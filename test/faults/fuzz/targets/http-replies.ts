@@ -4,7 +4,7 @@ import { readCheck, readConnectResponse } from '../../../../src/auth/http/respon
 import { KeySet } from '../../../../src/auth/jwt/keys.ts'
 import { BrokerError, errorMessage } from '../../../../src/base/errors.ts'
 import { HttpClient, type HttpClientResponse } from '../../../../src/base/net/http-client.ts'
-import { createTunnelAgent } from '../../../../src/base/net/http-proxy.ts'
+import { TunnelAgent } from '../../../../src/base/net/http-proxy.ts'
 import { InvalidPluginResponse } from '../../../../src/base/net/invalid-response.ts'
 import { systemClock } from '../../../../src/base/time/clock.ts'
 import type { AuthRequest } from '../../../../src/plugin/contract.ts'
@@ -38,13 +38,11 @@ export async function callAt(port: number): Promise<HttpClientResponse> {
 
 /** Sends a request through a proxy at the port. */
 export async function tunnelAt(port: number): Promise<void> {
-  const agent = createTunnelAgent(new URL(`http://127.0.0.1:${port}`), {
+  const agent = new TunnelAgent(new URL(`http://127.0.0.1:${port}`), {
     clock: systemClock,
     deadlineMs: DEADLINE_MS,
-    headers: {},
     maxSockets: 1,
     maxFreeSockets: 1,
-    checkServerIdentity: () => undefined,
   })
   const sent = request({ protocol: 'https:', host: '127.0.0.1', port, agent }).on('error', () => {})
   await once(sent.end(), 'response').finally(() => agent.destroy())

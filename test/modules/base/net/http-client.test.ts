@@ -164,11 +164,11 @@ describe('proxy variables', () => {
       socket.write('HTTP/1.1 200 OK\r\n\r\n')
       socket.pipe(connect(port, '127.0.0.1').on('error', () => {})).pipe(socket)
     })
-    const call = clientOf('https://me:pass@hooks.test/a', { HTTPS_PROXY: `http://you:word@${host}` }).call('{}')
+    const call = clientOf('https://me:pass@hooks.test/a', { HTTPS_PROXY: `http://you:w%40rd%@${host}` }).call('{}')
     await expect(call).rejects.toThrow(
       `Cannot call hooks.test through the proxy ${host}: UNABLE_TO_VERIFY_LEAF_SIGNATURE`,
     )
-    expect(requests).toMatchObject([{ url: 'hooks.test:443', headers: { 'proxy-authorization': basic('you:word') } }])
+    expect(requests).toMatchObject([{ url: 'hooks.test:443', headers: { 'proxy-authorization': basic('you:w@rd%') } }])
     expect(requests[0]!.headers).not.toHaveProperty('authorization')
 
     // Stands in for NODE_EXTRA_CA_CERTS, which is read only when a process starts.
@@ -197,6 +197,18 @@ describe('proxy variables', () => {
     for (let i = 0; i < 2; i++) await expect(client.call('{}')).rejects.toThrow('the proxy refused with status 403')
   })
 
+  test.each(['403 Forbidden', '200 OK'])('a tunnel that is silent after %s is closed', async (status) => {
+    const clock = new ManualClock()
+    const { server, host } = await serve()
+    const failed = clientOf('https://hooks.test', { HTTPS_PROXY: host }, { clock }).call('{}').catch(String)
+    const [, socket] = await once(server, 'connect')
+    const ended = once(socket.resume(), 'end')
+    socket.write(`HTTP/1.1 ${status}\r\n\r\n`)
+    if (status === '200 OK') await once(socket, 'data').then(() => clock.advance(20_000))
+    expect(await failed).toMatch(status === '200 OK' ? 'no response within' : 'refused with status 403')
+    await ended
+  })
+
   test('no tunnel is opened for a call that ended while it waited for a connection', async () => {
     const { server, host } = await serve()
     const client = clientOf('https://hooks.test', { HTTPS_PROXY: host })
@@ -218,7 +230,7 @@ test.each([
   ['headers', callAt, 'HTTP/1.1 200 OK\r\nA: ', 'HPE_HEADER_OVERFLOW'],
   ['a body', callAt, 'HTTP/1.1 200 OK\r\n\r\n', 'longer than 65536 bytes'],
   ['another protocol', callAt, 'HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n', 'status 101'],
-  ["a proxy's headers", tunnelAt, 'HTTP/1.1 200 OK\r\nA: ', 'Header overflow'],
+  ["a proxy's headers", tunnelAt, 'HTTP/1.1 200 OK\r\nA: ', 'headers exceeded'],
 ])('an endless response fails long before its deadline: %s', async (_what, call, start, cause) => {
   const respond = (socket: Socket): void => {
     socket.once('data', () => socket.write(start, () => flood(socket, Buffer.alloc(4096, 'x'))))

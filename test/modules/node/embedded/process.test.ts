@@ -89,7 +89,7 @@ test('a default start loads only the libraries that it needs', async () => {
   const report = await run(`
     await (await startBroker()).stop()
     const { cache } = (await import('node:module')).createRequire(process.cwd() + '/')
-    const libraries = ['fastify', '@grpc/grpc-js/build/src/index.js', 'https-proxy-agent', 'pg', 'prom-client', 'protobufjs', 'ws', 'yaml']
+    const libraries = ['fastify', '@grpc/grpc-js/build/src/index.js', '@exodus/bytes', 'pg', 'prom-client', 'protobufjs', 'ws', 'yaml']
     await report({ loaded: libraries.filter((name) => Object.keys(cache).some((path) => path.includes('node_modules/' + name))) })
   `)
   // An inbox replica needs protobufjs for some commands, and must not have to read a file when it applies one.
