@@ -220,7 +220,6 @@ const READS_SYNCHRONOUSLY: readonly [RegExp, readonly string[]][] = [
     [
       'src/base/io/bounded-read.ts',
       'src/base/io/text-file.ts',
-      'src/base/net/system-cas.ts',
       'src/config/',
       ...COMMANDS,
     ],

@@ -16,7 +16,6 @@ import {
 import { readListFile } from '../../../../src/base/io/text-file.ts'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import { loadTls } from '../../../../src/base/net/client-tls.ts'
-import { systemCas } from '../../../../src/base/net/system-cas.ts'
 import { systemClock } from '../../../../src/base/time/clock.ts'
 import { readConfigFile } from '../../../../src/config/config-file.ts'
 import { readSecretFile } from '../../../../src/config/references.ts'
@@ -95,10 +94,6 @@ test('a reload does not wait for a pipe without a writer, or with a silent one',
   const writer = openSync(path, 'r+')
   onTestFinished(() => closeSync(writer))
   expect(() => withoutStalling(() => readSecretFile(path))).toThrow('whose writer did not finish in time')
-})
-
-test('a pipe as SSL_CERT_FILE is skipped', () => {
-  expect(systemCas({ SSL_CERT_FILE: namedPipe() })).toContain('BEGIN CERTIFICATE')
 })
 
 test('a pipe is refused as a plugin', async () => {

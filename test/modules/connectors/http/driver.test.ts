@@ -1,3 +1,4 @@
+import { trustByDefault } from '../../../support/default-cas.ts'
 import { createHmac } from 'node:crypto'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
@@ -36,9 +37,9 @@ function run(options: object, ...messages: Message[]) {
   }
 }
 
-async function testConnection(options: object, variables = {}): Promise<void> {
+async function testConnection(options: object): Promise<void> {
   const context = {
-    httpEnvironment: { userAgent: 'test', variables },
+    httpEnvironment: { userAgent: 'test', variables: {} },
     clusterId: 'c',
     clock: new ManualClock(),
     logger: silentLogger,
@@ -213,11 +214,11 @@ test("without tls.ca, the system's CAs are trusted", async () => {
   const pem = authority.issue('server', '/CN=server')
   const { url } = await startEndpoint(undefined, { cert: readFileSync(pem.cert), key: readFileSync(pem.key) })
   await expect(testConnection({ url })).rejects.toThrow(/SELF_SIGNED|UNABLE_TO_VERIFY/)
-  const variables = { SSL_CERT_FILE: authority.ca.cert }
-  await testConnection({ url }, variables)
+  trustByDefault(authority.ca.cert)
+  await testConnection({ url })
   const other = new Authority()
   onTestFinished(() => other.remove())
-  await expect(testConnection({ url, tls: { ca: other.ca.cert } }, variables)).rejects.toThrow(
+  await expect(testConnection({ url, tls: { ca: other.ca.cert } })).rejects.toThrow(
     /SELF_SIGNED|UNABLE_TO_VERIFY/,
   )
 })

@@ -1,3 +1,4 @@
+import { trustByDefault } from '../../../support/default-cas.ts'
 import { readFileSync } from 'node:fs'
 import { connectAsync } from 'mqtt'
 import pg from 'pg'
@@ -788,11 +789,9 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', () => {
   test('sslmode verifies what it promises, and channel binding and options take effect', async () => {
     await db.query("CREATE ROLE plain LOGIN PASSWORD 'password'; CREATE ROLE trusted LOGIN")
     const [ca, otherCa] = [authority.ca.cert, new Authority().ca.cert]
-    const trusted: Record<string, string> = {}
-    const environment = { variables: trusted, userAgent: 'test' }
     const connect = async (query: string, tls: object, url = db.url) => {
       const options = { url: `${url}?${query}`, password: null, tls: { ...connectorFor('t').definition.tls, ...tls } }
-      const client = await connectPostgres(options, { connectTimeoutMs: 30_000, applicationName: 'test', environment })
+      const client = await connectPostgres(options, { connectTimeoutMs: 30_000, applicationName: 'test' })
       onTestFinished(() => destroyPostgres(client))
       return (await client.query('SHOW search_path')).rows[0].search_path
     }
@@ -812,7 +811,7 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', () => {
     ] as const)
       await expect(connect(query, tls, url), query).rejects.toThrow(problem)
     expect(await connect('sslmode=require&sslmode=verify-full', { ca })).toContain('public')
-    trusted.NODE_EXTRA_CA_CERTS = ca
+    trustByDefault(ca)
     expect(await connect('sslmode=verify-ca', {})).toContain('public')
     await expect(connect('sslmode=verify-ca', { serverName: 'other.test' })).rejects.toThrow('does not match')
     const options = 'options=-c%20search_path%3Diot'
