@@ -39,7 +39,7 @@ export async function verifyPassword(stored: StoredPassword, password: Uint8Arra
 
 /** Returns whether the password is right, or null if that takes a slow hash. */
 export function verifyIfFast(stored: StoredPassword, password: Uint8Array): boolean | null {
-  // Reject an empty password without hashing it, because the library for bcrypt and Argon2id cannot hash one.
+  // An empty password never matches these two. The library for bcrypt cannot hash one.
   if (password.length === 0 && (stored.kind === 'bcrypt' || stored.kind === 'argon2id')) return false
   const hash = costMs(stored) <= FAST_MS_MAX ? deriveNatively(jobOf(stored, password)) : null
   return hash && timingSafeEqual(hash, stored.hash)

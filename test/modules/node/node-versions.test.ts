@@ -68,10 +68,10 @@ describe('where deprecations throw', () => {
 })
 
 test('a command warns on an older version, and still runs', async () => {
-  const pretend = "data:text/javascript,Object.defineProperty(process.versions, 'node', { value: '24.1.0' })"
+  const pretend = "data:text/javascript,Object.defineProperty(process.versions, 'node', { value: '26.2.0' })"
   const command = spawnCommand([process.execPath, '--import', pretend, await builtMain(), '--version'])
   expect(await command.finished).toMatchObject({
     code: 0,
-    stderr: 'Warning: FlockMQ needs Node.js 26 or later, and may fail on this version (24.1.0).\n',
+    stderr: 'Warning: FlockMQ needs Node.js 26.15 or later, and may fail on this version (26.2.0).\n',
   })
 })

@@ -107,10 +107,8 @@ test('with an old libstdc++, a new node uses LMDB and a RocksDB node names the m
 })
 
 test('free space is counted in fragments, not in the preferred I/O size', () => {
-  const { type, blocks, bavail } = statfsSync(root)
-  const virtiofs = { type, blocks, bavail, bsize: 1024 * 1024 }
-  expect(diskSpace(root, { ...virtiofs, frsize: 512 })).toEqual({ freeBytes: bavail * 512, totalBytes: blocks * 512 })
-  // Without `frsize`, as in Node.js 26.0.
-  const frsize = Number(execFileSync('stat', ['-f', '-c', '%S', root], { encoding: 'utf8' }))
-  expect(diskSpace(root, virtiofs)).toEqual({ freeBytes: bavail * frsize, totalBytes: blocks * frsize })
+  const virtiofs = { ...statfsSync(root), blocks: 100, bavail: 10, bsize: 1024 * 1024, frsize: 512 }
+  expect(diskSpace(virtiofs)).toEqual({ freeBytes: 5_120, totalBytes: 51_200 })
+  const [frsize, blocks] = String(execFileSync('stat', ['-f', '-c', '%S %b', root])).split(' ')
+  expect(diskSpace(statfsSync(root)).totalBytes).toBe(Number(frsize) * Number(blocks))
 })

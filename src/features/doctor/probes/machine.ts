@@ -24,7 +24,7 @@ export async function resourcesOf({ node, mqtt, store }: Config, usage: Usage): 
   const { connectionsMax, processBytesMax } = mqtt.limits
   const filesMax = openFilesMax()
   const stats = store.engine === 'memory' ? null : await statfs(node.data).catch(() => null)
-  const disk = stats && diskSpace(node.data, stats)
+  const disk = stats && diskSpace(stats)
   const { compactionBytes, ...used } = usage
   return {
     filesMax: Number.isFinite(filesMax) ? filesMax : 0,

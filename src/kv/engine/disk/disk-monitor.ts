@@ -61,7 +61,7 @@ export class DiskMonitor<Stats> {
   /** Reads the free disk space. If that fails, the previous values are kept, because the database may still work. */
   async #poll(): Promise<void> {
     try {
-      const { freeBytes, totalBytes } = diskSpace(this.#path, await statfs(this.#path))
+      const { freeBytes, totalBytes } = diskSpace(await statfs(this.#path))
       this.freeBytes = freeBytes
       this.diskBytes = totalBytes
       if (this.#polls.isStopped || this.#skips-- > 0) return

@@ -177,7 +177,7 @@ export class LmdbBatchWriter implements BatchWriter {
   #hasSpace(bytes: number): boolean {
     const needed = MIB + Math.min(64 * bytes, 16 * MIB + 4 * bytes)
     const { path } = this.#options
-    const { freeBytes } = diskSpace(path, statfsSync(path))
+    const { freeBytes } = diskSpace(statfsSync(path))
     return freeBytes >= needed || pagesOf(this.#store.current.state).freeBytes >= needed
   }
 

@@ -204,7 +204,7 @@ export class LmdbEngine extends DiskEngine implements Engine {
 async function defaultMapBytes(path: string): Promise<number> {
   // A 32-bit process has less than 4 GiB of address space.
   if (process.arch === 'arm') return MAP_BYTES_MIN
-  const { totalBytes } = diskSpace(path, await statfs(path))
+  const { totalBytes } = diskSpace(await statfs(path))
   return Math.min(MAP_BYTES_MAX, Math.max(MAP_BYTES_MIN, totalBytes))
 }
 

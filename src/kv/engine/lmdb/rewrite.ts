@@ -96,5 +96,5 @@ export function installCopy(path: string): void {
 }
 
 function hasSpace(path: string, bytes: number): boolean {
-  return diskSpace(path, statfsSync(path)).freeBytes >= bytes + SPARE_BYTES
+  return diskSpace(statfsSync(path)).freeBytes >= bytes + SPARE_BYTES
 }

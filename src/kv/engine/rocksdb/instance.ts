@@ -222,7 +222,7 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
     const directory = join(path, 'rocksdb')
     const binding = await loadBinding()
     try {
-      const tuning = { diskBytes: diskSpace(path, await statfs(path)).totalBytes, ...options.tuning }
+      const tuning = { diskBytes: diskSpace(await statfs(path)).totalBytes, ...options.tuning }
       const stored = await storedFamilies(directory)
       const { database, columns } = await openDatabase(binding, directory, openOptions(tuning, stored))
       const shared = new Int32Array(new SharedArrayBuffer(STATE_BYTES))

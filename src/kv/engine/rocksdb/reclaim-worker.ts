@@ -77,7 +77,7 @@ async function pause(ms: number): Promise<void> {
 }
 
 async function freeBytes(): Promise<number> {
-  return diskSpace(directory, await statfs(directory)).freeBytes
+  return diskSpace(await statfs(directory)).freeBytes
 }
 
 /** Returns the size of a family's keys and values, or null as soon as it exceeds `bytesMax`. */
