@@ -3,6 +3,7 @@
  * are limited to a known synonym, one typing error, or the start of a name.
  */
 import type { AnyCommand } from '../command/commander.ts'
+import { nearest } from '../base/text/nearest.ts'
 
 /** For each command, the words that other brokers and tools use for it. The plural of a word counts too. */
 export const SYNONYMS: Readonly<Record<string, readonly string[]>> = {
@@ -97,18 +98,9 @@ function similarCommands(command: AnyCommand, path: readonly string[], word: str
   const found = [
     names.filter((name) => name === word || name === `${word}s`),
     names.filter((name) => VERBS.some((verbs) => verbs.includes(word) && verbs.includes(name))),
-    names.filter((name) => isLong && (name.startsWith(word) || isOneEditApart(word, name))),
+    names.filter((name) => isLong && (name.startsWith(word) || nearest(word, [name], 1) !== null)),
   ].find((matches) => matches.length > 0)
   if (found !== undefined) return found.map((name) => [...path, name].join(' '))
   // A command with `--json` prints its list without a subcommand.
   return LIST_VERBS.includes(word) && command.options.some(({ long }) => long === '--json') ? [path.join(' ')] : []
-}
-
-/** Whether one letter is added, missing, replaced, or swapped with the next. */
-function isOneEditApart(a: string, b: string): boolean {
-  let at = 0
-  while (at < a.length && a[at] === b[at]) at++
-  const restsMatch = (skipA: number, skipB: number) => a.slice(at + skipA) === b.slice(at + skipB)
-  const isSwapped = a[at] === b[at + 1] && a[at + 1] === b[at] && restsMatch(2, 2)
-  return restsMatch(1, 0) || restsMatch(0, 1) || restsMatch(1, 1) || isSwapped
 }
