@@ -1,3 +1,4 @@
+import { decodeText } from '../base/io/text-file.ts'
 import { escapeText } from '../base/text/escape.ts'
 import { CommandError, EXIT } from './exit.ts'
 
@@ -65,13 +66,13 @@ export async function confirmLoss(warning: string): Promise<void> {
   throw new CommandError(EXIT.failed, 'Cancelled: nothing was changed')
 }
 
-/** Reads the first line of standard input, without the line ending or the byte order mark that Windows tools add. */
+/** Reads the first line of standard input, without its line ending. */
 export async function readLineFromStdin(): Promise<string> {
-  let text = ''
-  process.stdin.setEncoding('utf8')
+  let bytes = Buffer.alloc(0)
   for await (const chunk of process.stdin) {
-    text += chunk
-    if (text.includes('\n') || text.length > CHARACTERS_MAX) break
+    bytes = Buffer.concat([bytes, chunk])
+    // A character has at most four bytes.
+    if (bytes.includes('\n') || bytes.length > 4 * CHARACTERS_MAX) break
   }
-  return text.split('\n', 1)[0]!.replace(/^\uFEFF|\r$/g, '')
+  return decodeText(bytes).split('\n', 1)[0]!
 }

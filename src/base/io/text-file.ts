@@ -1,22 +1,14 @@
 import { readBoundedFile, readStartupFileSync } from './bounded-read.ts'
 import { type ParseLimits, parseLimits, RAISE_HEAP } from './heap-limits.ts'
+import { encoding } from './libraries.ts'
 import { describeDenial, isPermissionError } from './permissions.ts'
 
 /**
- * Decodes a text file as editors save it: UTF-8 with or without a byte order mark, or UTF-16, which Windows PowerShell writes.
- * Line endings become `\n`. Bytes that are not valid UTF-8 become U+FFFD, which parsers reject outside comments.
+ * Decodes UTF-8, or UTF-16 with a byte order mark, which Windows PowerShell writes. Line endings become `\n`. Bytes that are
+ * not valid UTF-8 become U+FFFD, which parsers reject outside comments.
  */
 export function decodeText(bytes: Uint8Array): string {
-  const text = new TextDecoder(encodingOf(bytes)).decode(bytes)
-  // Also strip byte order marks at the start of later lines, which occur when files have been concatenated.
-  return text.replaceAll(/\r+\n?/g, '\n').replaceAll(/^\uFEFF+/gm, '')
-}
-
-/** UTF-16 without a byte order mark is recognized by the zero byte of a leading ASCII character (YAML 1.2, section 5.2). */
-export function encodingOf([first, second]: Uint8Array): string {
-  if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return 'utf-16le'
-  if ((first === 0xfe && second === 0xff) || (first === 0 && second !== 0)) return 'utf-16be'
-  return 'utf-8'
+  return encoding().legacyHookDecode(bytes).replaceAll(/\r+\n?/g, '\n')
 }
 
 /**
@@ -38,7 +30,9 @@ export async function readListFile(path: string, limits = parseLimits()): Promis
 function decodeWithin(bytes: Buffer, { bytesMax, itemsMax }: ParseLimits): string {
   if (bytes.length > bytesMax) throw new Error(`it is larger than ${bytesMax} bytes; ${RAISE_HEAP}`)
   if (hasMoreLines(bytes, itemsMax)) throw new Error(`it has more than ${itemsMax} lines; ${RAISE_HEAP}`)
-  return decodeText(bytes)
+  const text = decodeText(bytes)
+  if (text.includes('\0')) throw new Error('it has zero bytes, so it is not UTF-8 text: save it as UTF-8')
+  return text
 }
 
 /** Counts both kinds of line ending separately, because a file may use either or both. */

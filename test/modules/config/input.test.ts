@@ -228,7 +228,7 @@ describe('files as editors save them', () => {
     ['a byte order mark', Buffer.from(`\uFEFF${yaml}`)],
     ['CRLF', Buffer.from(yaml.replaceAll('\n', '\r\n'))],
     ['UTF-16LE', Buffer.from(`\uFEFF${yaml}`, 'utf16le')],
-    ['UTF-16BE without a mark', Buffer.from(yaml, 'utf16le').swap16()],
+    ['UTF-16BE', Buffer.from(`\uFEFF${yaml}`, 'utf16le').swap16()],
     ['a Latin-1 comment', Buffer.concat([Buffer.from('# é\n', 'latin1'), Buffer.from(yaml)])],
   ])('%s', (_what, bytes) => {
     expect([valueAt('node.name', { yaml: bytes }), valueAt('api.port', { yaml: bytes })]).toEqual(['é', 1])
@@ -236,6 +236,8 @@ describe('files as editors save them', () => {
 
   test.each([
     [Buffer.from(yaml, 'latin1'), 'my.yml:2: not valid YAML: the text is not valid UTF-8'],
+    [Buffer.from(yaml, 'utf16le').swap16(), 'it has zero bytes, so it is not UTF-8 text'],
+    ['node: {}\n\uFEFFapi: {}', 'my.yml:2: not valid YAML: invisible character U+FEFF'],
     ['node:\n  name: “a”', 'my.yml:2: not valid YAML: typographic quotes'],
     ['node:\n  name: a\u200B', 'invisible character U+200B'],
     ['node:\n  name: a\n\tzone: b', 'my.yml:3: not valid YAML: tabs'],

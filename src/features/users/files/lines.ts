@@ -1,5 +1,5 @@
 import { BrokerError } from '../../../base/errors.ts'
-import { encodingOf } from '../../../base/io/text-file.ts'
+import { encoding } from '../../../base/io/libraries.ts'
 
 export interface Line {
   /** The line number, from 1. */
@@ -21,7 +21,7 @@ export function invalidLine(number: number, problem: string): BrokerError {
   return new BrokerError('INVALID_ARGUMENT', `Line ${number}: ${problem}`)
 }
 
-/** Decodes UTF-8 or UTF-16 with any line endings, and returns the lines that are not blank, in batches. */
+/** Decodes UTF-8, or UTF-16 with a byte order mark, and returns the lines that are not blank, in batches. */
 export async function* readLines(chunks: Chunks): AsyncGenerator<Line[]> {
   let number = 0
   let rest = ''
@@ -40,10 +40,8 @@ export async function* readLines(chunks: Chunks): AsyncGenerator<Line[]> {
       throw invalidLine(number + parts.length + 1, `it is longer than ${LINE_CHARS_MAX} characters`)
     }
     const lines: Line[] = []
-    for (const part of parts) {
+    for (const text of parts) {
       number++
-      // Concatenated files have byte order marks on later lines too.
-      const text = part.replace(/^\uFEFF+/, '')
       if (text.includes('\0')) throw notText()
       if (text.trim() !== '') lines.push({ number, text })
     }
@@ -55,7 +53,7 @@ async function* decode(chunks: Chunks): AsyncGenerator<string> {
   let decoder: InstanceType<typeof TextDecoder> | null = null
   let head: Uint8Array = Buffer.alloc(0)
   const next = (bytes: Uint8Array, stream: boolean) => {
-    decoder ??= new TextDecoder(encodingOf(bytes), { fatal: true })
+    decoder ??= new TextDecoder(encoding().getBOMEncoding(bytes) ?? 'utf-8', { fatal: true })
     try {
       return decoder.decode(bytes, { stream })
     } catch {
@@ -64,7 +62,7 @@ async function* decode(chunks: Chunks): AsyncGenerator<string> {
   }
   for await (const chunk of chunks) {
     const bytes: Uint8Array = head.length === 0 ? chunk : Buffer.concat([head, chunk])
-    // Detecting the text encoding takes the first two bytes, so hold the input back until both have arrived.
+    // The byte order mark of UTF-16 has two bytes, so hold the input back until both have arrived.
     head = decoder === null && bytes.length < 2 ? bytes : Buffer.alloc(0)
     if (head.length > 0) continue
     for (let at = 0; at < bytes.length; at += PIECE_BYTES) yield next(bytes.subarray(at, at + PIECE_BYTES), true)
@@ -75,6 +73,6 @@ async function* decode(chunks: Chunks): AsyncGenerator<string> {
 function notText(): BrokerError {
   return new BrokerError(
     'INVALID_ARGUMENT',
-    'The file is not text in UTF-8 or UTF-16: in a spreadsheet, save it as "CSV UTF-8"',
+    'The file is not text in UTF-8, or in UTF-16 with a byte order mark: in a spreadsheet, save it as "CSV UTF-8"',
   )
 }
