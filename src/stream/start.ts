@@ -33,8 +33,8 @@ interface GivenTime {
   isRelative?: boolean
 }
 
-const ISO_TIME =
-  /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?::(\d\d)(?:\.(\d{1,9}))?)?(?:(Z)|([+-])([01]\d|2[0-3])(?::?([0-5]\d))?)?)?$/i
+/** The ISO forms that a start may have. The group is the offset. */
+const ISO_TIME = /^\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::[0-5]\d(?:\.\d{1,9})?)?(Z|[+-]\d\d(?::?\d\d)?)?)?$/i
 const TIME_FORMS = 'a duration such as -15m, an ISO date or time such as 2026-12-01T08:00:00Z, or Unix time'
 const START_FORMS = `earliest, latest, ${TIME_FORMS}`
 /** By the number of digits of a Unix time, how many more it has in microseconds. This holds from 2001 to 2286. */
@@ -155,11 +155,10 @@ function readUnixTime(whole: string, fraction: string, nowMs: number): GivenTime
 function parseIsoMs(text: string, zone: TimeZone): number | null {
   const match = ISO_TIME.exec(text)
   if (match === null) return null
-  const [, date, time = '00:00', seconds = '00', fraction = '', zulu, sign, hours = '0', minutes = '0'] = match
-  const utc = `${date}T${time}:${seconds}.${fraction.padEnd(3, '0').slice(0, 3)}Z`
-  const ms = Date.parse(utc)
-  // Date.parse moves a day that does not exist, such as 30 February, into the next month.
-  if (Number.isNaN(ms) || new Date(ms).toISOString() !== utc) return null
-  if (zulu === undefined && sign === undefined) return zone.instantOf(ms)
-  return ms - (sign === '-' ? -1 : 1) * (Number(hours) * 60 + Number(minutes)) * 60_000
+  try {
+    if (match[1] !== undefined) return Temporal.Instant.from(text).epochMilliseconds
+    return zone.instantOf(Temporal.PlainDateTime.from(text).toZonedDateTime('UTC').epochMilliseconds)
+  } catch {
+    return null
+  }
 }

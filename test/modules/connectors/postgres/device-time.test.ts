@@ -16,34 +16,35 @@ test.each([
   '1766654400',
   '1766654400000',
   '25.12.2025 09:20',
-  '12/25/2025, 9:20:00 AM',
+  '12/25/2025, 9:20:00',
+  '2025/12/25 10:20 Europe/Berlin',
+  'Thu, 25 Dec 2025 10:20:00 CET',
+  '25/Dec/2025:10:20:00 +0100',
+  'Thu Dec 25 17:20:00 2025 PHT',
+  '20251225_182000 Japan',
   '25-Dec-2025 10:20 CET',
-  'December 25, 2025 6:20 pm JST',
   'Thu, 25 Dec 2025 09:20:00 GMT',
   'Thu Dec 25 09:20:00 2025',
-  'Thu Dec 25 04:20:00 EST 2025',
-  'Thu Dec 25 2025 18:20:00 GMT+0900 (Japan Standard Time)',
-  '2025-12-25 18:20:00 +0900 JST',
   '2025-12-25T18:20+09:00[Asia/Tokyo]',
   '2025-12-25 10:20:00 Europe/Berlin',
   '2025-12-25 04:20:00 America/New_York',
 ])('%j is 09:20 UTC on 25 December 2025', (text) => {
-  expect(new Date(timeOfText(text, 'timestamptz', 0))).toEqual(new Date('2025-12-25T09:20:00Z'))
+  expect(new Date(timeOfText(text, 'timestamptz', 'UTC'))).toEqual(new Date('2025-12-25T09:20:00Z'))
 })
 
 test.each([
   ['2025-12-01 09:20:00,123456+01:00', 'timestamp', '2025-12-01T08:20:00.123456Z'],
   ['2025-12-01 09:20', 'timestamp', '2025-12-01T09:20:00Z'],
-  ['2025-12-01 24:00', 'timestamp', '2025-12-02T00:00:00Z'],
+  ['2016-12-31 23:59:60', 'timestamp', '2016-12-31T23:59:59Z'],
   ['0001-01-01', 'timestamp', '0001-01-01T00:00:00Z'],
   ['20251201', 'date', '2025-12-01'],
   ['05.05.2025', 'date', '2025-05-05'],
   ['2025-12-01T00:20+09:00', 'date', '2025-12-01'],
   ['2025-12-01+09:00', 'date', '2025-12-01'],
   ['-infinity', 'date', '-infinity'],
-  ['12:05 am', 'time', '00:05:00'],
+  ['0:05', 'time', '00:05:00'],
   ['092000', 'time', '09:20:00'],
-  ['09:20-03:30', 'timetz', '09:20:00-03:30:00'],
+  ['09:20-03:30', 'timetz', '09:20:00-03:30'],
 ] as const)('%j in a %s column is %s', (text, type, expected) => {
   expect(timeOfText(text, type, null)).toBe(expected)
 })
@@ -65,6 +66,17 @@ test.each([
   ['2025-02-30 09:20Z', 'does not exist'],
   ['2025-12-01 09:61Z', 'does not exist'],
   ['09:20Z', 'has no date'],
+  ['2025-12-01 24:00', 'does not exist'],
+  ['2025-12-01 09:20 CET-1', 'unknown or ambiguous time zone'],
+  ['2025-12-01 09:20 GMT+1', 'unknown or ambiguous time zone'],
+  ['2025.335', 'a date or a Unix time'],
+  ['J2461011', 'known form'],
+  ['0044-03-15 12:00:00+00 BC', 'known form'],
+  ['12/25/2025, 9:20:00 AM', 'known form'],
+  ['December 25, 2025 6:20 pm JST', 'known form'],
+  ['Thu Dec 25 04:20:00 EST 2025', 'known form'],
+  ['Thu Dec 25 2025 18:20:00 GMT+0900 (Japan Standard Time)', 'known form'],
+  ['2025-12-25 18:20:00 +0900 JST', 'known form'],
   ['', 'known form'],
 ])('%j is refused', (text, cause) => {
   expect(() => timeOfText(text, 'timestamptz', null)).toThrow(cause)
@@ -76,8 +88,8 @@ test('a number that spells a date or a time of day is no Unix time', () => {
 })
 
 test("a time without a zone is in the session's time zone, which PostgreSQL applies if the broker does not know it", () => {
-  expect(timeOfText('2025-12-01 09:20', 'timestamptz', 3_600_000)).toBe('2025-12-01T08:20:00Z')
+  expect(timeOfText('2025-12-01 09:20', 'timestamptz', '+01:00')).toBe('2025-12-01T08:20:00Z')
   expect(timeOfText('25.12.2025 09:20:01.5', 'timestamptz', null)).toBe('2025-12-25 09:20:01.5')
   expect(timeOfText('2025-12-01', 'timestamptz', null)).toBe('2025-12-01 00:00:00')
-  expect(timeOfText('9:20 PM', 'timetz', null)).toBe('21:20:00')
+  expect(timeOfText('21:20', 'timetz', null)).toBe('21:20:00')
 })

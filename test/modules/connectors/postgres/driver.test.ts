@@ -724,7 +724,7 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', () => {
       plain: '2025-12-01T09:20+09:00',
       day: '12/25/2025',
       clock: ts,
-      zoned: '9:20 PM +01',
+      zoned: '21:20 +01',
       list: [ts, 5, null],
       span: `[${ts},)`,
     }

@@ -66,6 +66,13 @@ const TEXTS = [
     ...CLOCKS.flatMap((clock) => [clock + zone, `20251201_${clock}${zone}`]),
   ]),
 ]
+/** The forms that the manual shows. */
+const DOCUMENTED = ['2025-12-01', '2025/12/1', '20251201', '12/25/2025', '01/Dec/2025', 'Mon, 01 Dec 2025'].flatMap((date) =>
+  [' 09:20', 'T09:20:05.123456', '_092005', ':09:20:05'].flatMap((clock) =>
+    ['', 'Z', '+01', ' +0100', '-05:30', ' PHT', ' Japan', ' Europe/Berlin'].map((zone) => date + clock + zone),
+  ),
+)
+const REFUSED = 'refused: '
 /** PostgreSQL takes `PM-05:30` for a POSIX zone and, in a column without a date, the year of `2025.335` for 20:25. */
 const MISREAD = /[ap]m-/i
 const MISREAD_AS_CLOCK = /[ap]m-|^2025.335( \S+)?$/i
@@ -81,29 +88,30 @@ describe.skipIf(skipsPostgres())("PostgreSQL's parser", () => {
 
   afterAll(() => db?.close())
 
-  /** Returns the texts that PostgreSQL accepts, but that the connector refuses or reads differently. */
-  async function differences(texts: readonly string[], type: TimeType): Promise<string[]> {
+  /** Returns the texts that PostgreSQL accepts, but that the connector reads differently or, unless it may, refuses. */
+  async function differences(texts: readonly string[], type: TimeType, mayRefuse = false): Promise<string[]> {
     const converted = texts.map((text) => {
       try {
-        return timeOfText(text, type, 0)
+        return timeOfText(text, type, 'UTC')
       } catch (error) {
-        return String(error)
+        return `${REFUSED}${error}`
       }
     })
     const rows = await db.query<Record<'text' | 'sent' | 'theirs' | 'ours', string | null>>(
       'SELECT *, parsed(text, $3) AS theirs, parsed(sent, $3) AS ours FROM unnest($1::text[], $2::text[]) AS t (text, sent)',
       [texts, converted, type],
     )
-    const accepted = rows.filter(({ theirs }) => theirs !== null)
+    const accepted = rows.filter(({ theirs, sent }) => theirs !== null && !(mayRefuse && sent!.startsWith(REFUSED)))
     expect(accepted.length).toBeGreaterThan(20)
     return accepted.flatMap(({ text, sent, theirs, ours }) =>
       ours === theirs ? [] : `${text} is ${theirs}, not ${sent}`,
     )
   }
 
-  test.each(['timestamptz', 'date', 'time', 'timetz'] as const)('agrees on unambiguous values of %s', async (type) => {
+  test.each(['timestamptz', 'date', 'time', 'timetz'] as const)('reads a %s like the connector, unless that refuses it', async (type) => {
     const texts = TEXTS.filter((text) => !(/^time(tz)?$/.test(type) ? MISREAD_AS_CLOCK : MISREAD).test(text))
-    expect(await differences(texts, type)).toEqual([])
+    expect(await differences(texts, type, true)).toEqual([])
+    expect(await differences(DOCUMENTED, type)).toEqual([])
   })
 
   test('agrees on every zone that it knows, except for the ambiguous abbreviations', async () => {

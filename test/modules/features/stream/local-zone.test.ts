@@ -1,10 +1,7 @@
-import { mkdirSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { afterEach, expect, test, vi } from 'vitest'
 import { parseTimeZone } from '../../../../src/base/time/time-zone.ts'
 import { zoneOf } from '../../../../src/features/stream/cli/selection.ts'
 import { zoneAdvice } from '../../../../src/features/stream/cli/times.ts'
-import { temporaryFolder } from '../../plugin/helpers.ts'
 
 const BERLIN = 'CET-1CEST,M3.5.0,M10.5.0/3'
 
@@ -33,18 +30,10 @@ test.each([
   expect(offsetsWith(variable)).toEqual(offsets)
 })
 
-test.each([BERLIN, 'CET-1CEST', 'GMT0BST,M3.5.0/1,M10.5.0', 'BST', 'IST', 'Europe/Berln', '+02:00', '/missing'])(
+test.each([BERLIN, 'CET-1CEST', 'GMT0BST,M3.5.0/1,M10.5.0', 'BST', 'IST', 'Europe/Berln', '+02:00', '/usr/share/zoneinfo/Poland'])(
   'TZ=%s is refused, and a time without a zone gets a warning',
   (variable) => {
     expect(() => offsetsWith(variable)).toThrow(`TZ=${variable} has no IANA name`)
     expect(zoneAdvice('2025-01-01')).toContain('is UTC')
   },
 )
-
-test('a zone file is named by its path, unless it has the content of another zone', () => {
-  const folder = join(temporaryFolder(), 'zoneinfo')
-  mkdirSync(folder)
-  for (const name of ['Poland', 'UTC']) writeFileSync(join(folder, name), `TZif2\n${BERLIN}\n`)
-  expect(offsetsWith(join(folder, 'Poland'))).toEqual([1, 2])
-  expect(() => offsetsWith(join(folder, 'UTC'))).toThrow('has no IANA name')
-})
