@@ -6,7 +6,9 @@ if (process.argv[2] === 'start' && !process.argv.includes('--daemon') && !proces
 // An older Node.js may fail while it loads the program, with an error that does not name the cause.
 const [major = 0, minor = 0] = process.versions.node.split('.').map(Number)
 if (major < 26 || (major === 26 && minor < 15))
-  console.error(`Warning: FlockMQ needs Node.js 26.15 or later, and may fail on this version (${process.versions.node}).`)
+  console.error(
+    `Warning: FlockMQ needs Node.js 26.15 or later, and may fail on this version (${process.versions.node}).`,
+  )
 
 const { EXIT, exitAfterOutput, run } = await import('./cli/index.ts')
 

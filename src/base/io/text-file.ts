@@ -8,7 +8,9 @@ import { describeDenial, isPermissionError } from './permissions.ts'
  * not valid UTF-8 become U+FFFD, which parsers reject outside comments.
  */
 export function decodeText(bytes: Uint8Array): string {
-  return encoding().legacyHookDecode(bytes).replaceAll(/\r+\n?/g, '\n')
+  return encoding()
+    .legacyHookDecode(bytes)
+    .replaceAll(/\r+\n?/g, '\n')
 }
 
 /**

@@ -54,9 +54,7 @@ const CONTEXTS_MAX = 32
 const contexts = new Map<string, SecureContext>()
 
 /** Reads and checks the TLS files. Call it for every connection, to pick up renewed certificates. */
-export async function loadTls(
-  options: OptionValues<typeof TLS_OPTIONS>,
-): Promise<ClientTls> {
+export async function loadTls(options: OptionValues<typeof TLS_OPTIONS>): Promise<ClientTls> {
   const pems: Pems = {}
   for (const name of ['ca', 'cert', 'key'] as const) {
     if (options[name] !== null) pems[name] = await readPem(name, options[name])

@@ -76,7 +76,11 @@ export class TunnelAgent extends Agent {
   constructor(proxy: URL, { clock, deadlineMs, ...pool }: TunnelOptions) {
     // Node.js throws on a `%` that begins no escape.
     const [username, password] = [proxy.username, proxy.password].map((text) => encodeURIComponent(percentDecode(text)))
-    super({ ...pool, keepAlive: true, proxyEnv: { https_proxy: `${proxy.protocol}//${username}:${password}@${proxy.host}` } })
+    super({
+      ...pool,
+      keepAlive: true,
+      proxyEnv: { https_proxy: `${proxy.protocol}//${username}:${password}@${proxy.host}` },
+    })
     this.#clock = clock
     this.#deadlineMs = deadlineMs
   }

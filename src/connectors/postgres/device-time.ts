@@ -25,7 +25,7 @@ const ADVICE = 'send ISO 8601 with a UTC offset, or a Unix time'
 const ISO_UTC = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?Z$/
 const COMPACT_DATE = /^(19|20)\d\d(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])(\d{4}|\d{6}(\.\d+)?)?$/
 const WEEKDAY = '(?:(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? )?'
-const CLOCK = String.raw`(?:(?<hour>\d\d?):(?<minute>\d\d)(?::(?<second>\d\d))?|(?<hour>\d\d)(?<minute>\d\d)(?<second>\d\d)?)(?:[.,](?<fraction>\d+))?`
+const CLOCK = String.raw`(?:(?<hour>\d\d?):(?<minute>\d\d)(?::(?<second>[0-5]\d))?|(?<hour>\d\d)(?<minute>\d\d)(?<second>[0-5]\d)?)(?:[.,](?<fraction>\d+))?`
 const DATES = [
   // 2025-12-01, 2025/12/01
   String.raw`(?<year>\d{4})[-/.](?<month>\d\d?)[-/.](?<day>\d\d?)`,
@@ -38,9 +38,9 @@ const DATES = [
 ]
 /** The forms of a time, each with an optional zone at its end. */
 const FORMS = [
-  ...DATES.map((date) => `${date}(?:(?:[T_: ]|, )?${CLOCK})?`),
+  ...DATES.map((date) => String.raw`${date}(?:(?:[T_: ]|, ?|(?<=^\d{8}))${CLOCK})?`),
   // Mon Dec 1 09:20:00 2025
-  String.raw`${WEEKDAY}(?<month>[a-z]{3,9}) +(?<day>\d\d?) ${CLOCK} (?<year>\d{4})`,
+  String.raw`${WEEKDAY}(?<month>[a-z]{3,9}) +(?<day>\d\d?) (?=\d+:)${CLOCK} (?<year>\d{4})`,
   `T?${CLOCK}`,
 ].map((form) => new RegExp(String.raw`^${form} ?(?<zone>[-+]\d[\d:]*(?:\[.*\])?|[a-z]\S*)?$`, 'i'))
 const MONTHS = 'january february march april may june july august september october november december'.split(' ')
@@ -86,14 +86,19 @@ function timeOfUnix(time: number, type: TimeType): string {
 }
 
 function read(text: string): Reading {
-  const parts = FORMS.values().map((form) => form.exec(text)?.groups).find(Boolean)
+  const parts = FORMS.values()
+    .map((form) => form.exec(text)?.groups)
+    .find(Boolean)
   // AM or PM would otherwise be reported as an unknown zone.
   if (parts === undefined || /^[ap]m$/i.test(parts.zone ?? '')) throw unknownForm()
   const { year, hour, minute, second = '00', fraction = '0', zone = '' } = parts
   const day = year === undefined ? null : fieldsOf(year, parts)
   try {
     const date = day && Temporal.PlainDate.from(day, { overflow: 'reject' })
-    const clock = hour === undefined ? null : Temporal.PlainTime.from(`${hour.padStart(2, '0')}:${minute}:${second}.${fraction.slice(0, 9)}`)
+    const clock =
+      hour === undefined
+        ? null
+        : Temporal.PlainTime.from(`${hour.padStart(2, '0')}:${minute}:${second}.${fraction.slice(0, 9)}`)
     return { date, clock, zone }
   } catch {
     throw new Error('is a date or time that does not exist')
@@ -133,7 +138,9 @@ function format({ date, clock, zone: zoneText }: Reading, type: TimeType, assume
   const time = inZone(local, zone)
   if (type === 'timetz') return `${clock}${time.offset}`
   // An offset can move a date into the years 0000 and +010000, which PostgreSQL spells differently.
-  return String(time.toInstant()).replace(/^0000(.*)/, '0001$1 BC').replace(/^\+0/, '')
+  return String(time.toInstant())
+    .replace(/^0000(.*)/, '0001$1 BC')
+    .replace(/^\+0/, '')
 }
 
 function inZone(local: Temporal.PlainDateTime, zone: Zone): Temporal.ZonedDateTime {

@@ -119,7 +119,7 @@ describe('a write that the disk refuses', () => {
       import fs from 'node:fs'
       import { syncBuiltinESMExports } from 'node:module'
       const { existsSync, statfsSync } = fs
-      const full = { bavail: 0, bsize: 4_096 }
+      const full = { bavail: 0, frsize: 4_096 }
       fs.statfsSync = (path) => (existsSync(${JSON.stringify(order)}) ? full : statfsSync(path))
       syncBuiltinESMExports()`
     const node = new ProcessNode(newPath(), ['store.engine=lmdb'], preload)

@@ -179,7 +179,7 @@ function readMosquittoLine(text: string, { tenantFromUser = true }: ReadOptions)
 }
 
 function readJsonLine(text: string, options: ReadOptions): Fields {
-  return readObject(parseJson(text, 'expected one JSON object per line'), options)
+  return readObject(parseJson(text.trim(), 'expected one JSON object per line'), options)
 }
 
 function* readArray(text: string, options: ReadOptions): Generator<UserRow[]> {

@@ -1,4 +1,3 @@
-import { trustByDefault } from '../../../support/default-cas.ts'
 import { createHmac } from 'node:crypto'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
@@ -11,6 +10,7 @@ import { kindOf } from '../../../../src/connectors/kinds.ts'
 import { startRunner } from '../../../../src/connectors/runner/index.ts'
 import type { Message } from '../../../../src/domain/message.ts'
 import { decodeForwarded } from '../../../../src/mqtt/codec/index.ts'
+import { trustByDefault } from '../../../support/default-cas.ts'
 import { until } from '../../../support/wait.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
 import { ManualClock, recordingLogger } from '../../plugin/helpers.ts'
@@ -218,9 +218,7 @@ test("without tls.ca, the system's CAs are trusted", async () => {
   await testConnection({ url })
   const other = new Authority()
   onTestFinished(() => other.remove())
-  await expect(testConnection({ url, tls: { ca: other.ca.cert } })).rejects.toThrow(
-    /SELF_SIGNED|UNABLE_TO_VERIFY/,
-  )
+  await expect(testConnection({ url, tls: { ca: other.ca.cert } })).rejects.toThrow(/SELF_SIGNED|UNABLE_TO_VERIFY/)
 })
 
 test('the connection test checks the credentials without posting', async () => {

@@ -67,10 +67,11 @@ const TEXTS = [
   ]),
 ]
 /** The forms that the manual shows. */
-const DOCUMENTED = ['2025-12-01', '2025/12/1', '20251201', '12/25/2025', '01/Dec/2025', 'Mon, 01 Dec 2025'].flatMap((date) =>
-  [' 09:20', 'T09:20:05.123456', '_092005', ':09:20:05'].flatMap((clock) =>
-    ['', 'Z', '+01', ' +0100', '-05:30', ' PHT', ' Japan', ' Europe/Berlin'].map((zone) => date + clock + zone),
-  ),
+const DOCUMENTED = ['2025-12-01', '2025/12/1', '20251201', '12/25/2025', '01/Dec/2025', 'Mon, 01 Dec 2025'].flatMap(
+  (date) =>
+    [' 09:20', 'T09:20:05.123456', '_092005', ':09:20:05'].flatMap((clock) =>
+      ['', 'Z', '+01', ' +0100', '-05:30', ' PHT', ' Japan', ' Europe/Berlin'].map((zone) => date + clock + zone),
+    ),
 )
 const REFUSED = 'refused: '
 /** PostgreSQL takes `PM-05:30` for a POSIX zone and, in a column without a date, the year of `2025.335` for 20:25. */
@@ -108,11 +109,14 @@ describe.skipIf(skipsPostgres())("PostgreSQL's parser", () => {
     )
   }
 
-  test.each(['timestamptz', 'date', 'time', 'timetz'] as const)('reads a %s like the connector, unless that refuses it', async (type) => {
-    const texts = TEXTS.filter((text) => !(/^time(tz)?$/.test(type) ? MISREAD_AS_CLOCK : MISREAD).test(text))
-    expect(await differences(texts, type, true)).toEqual([])
-    expect(await differences(DOCUMENTED, type)).toEqual([])
-  })
+  test.each(['timestamptz', 'date', 'time', 'timetz'] as const)(
+    'reads a %s like the connector, unless that refuses it',
+    async (type) => {
+      const texts = TEXTS.filter((text) => !(/^time(tz)?$/.test(type) ? MISREAD_AS_CLOCK : MISREAD).test(text))
+      expect(await differences(texts, type, true)).toEqual([])
+      expect(await differences(DOCUMENTED, type)).toEqual([])
+    },
+  )
 
   test('agrees on every zone that it knows, except for the ambiguous abbreviations', async () => {
     const zones = await db.query<{ name: string }>(`SELECT abbrev AS name FROM pg_timezone_abbrevs UNION

@@ -30,10 +30,16 @@ test.each([
   expect(offsetsWith(variable)).toEqual(offsets)
 })
 
-test.each([BERLIN, 'CET-1CEST', 'GMT0BST,M3.5.0/1,M10.5.0', 'BST', 'IST', 'Europe/Berln', '+02:00', '/usr/share/zoneinfo/Poland'])(
-  'TZ=%s is refused, and a time without a zone gets a warning',
-  (variable) => {
-    expect(() => offsetsWith(variable)).toThrow(`TZ=${variable} has no IANA name`)
-    expect(zoneAdvice('2025-01-01')).toContain('is UTC')
-  },
-)
+test.each([
+  BERLIN,
+  'CET-1CEST',
+  'GMT0BST,M3.5.0/1,M10.5.0',
+  'BST',
+  'IST',
+  'Europe/Berln',
+  '+02:00',
+  '/usr/share/zoneinfo/Poland',
+])('TZ=%s is refused, and a time without a zone gets a warning', (variable) => {
+  expect(() => offsetsWith(variable)).toThrow(`TZ=${variable} has no IANA name`)
+  expect(zoneAdvice('2025-01-01')).toContain('is UTC')
+})
