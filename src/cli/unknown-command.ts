@@ -2,8 +2,9 @@
  * Reports an unknown command. Commander's own suggestions allow three edits, which turns `clients` into `certs`. These
  * are limited to a known synonym, one typing error, or the start of a name.
  */
-import type { AnyCommand } from '../command/commander.ts'
+
 import { nearest } from '../base/text/nearest.ts'
+import type { AnyCommand } from '../command/commander.ts'
 
 /** For each command, the words that other brokers and tools use for it. The plural of a word counts too. */
 export const SYNONYMS: Readonly<Record<string, readonly string[]>> = {

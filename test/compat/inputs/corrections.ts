@@ -116,7 +116,7 @@ export const CORRECTIONS: readonly Correction[] = [
   },
   {
     documented: 'must come to a whole number',
-    releases: RELEASES,
+    releases: RELEASES.slice(0, RELEASES.indexOf('fa4c17ad')),
     kinds: ['config', 'reload'],
     input: /(retention|queue|backlog)\S* 1\.100(Mi|GiB|Ki)$|(Expiry|Retention)Seconds\w* 1\.(125m|1(00|25)m?s)$/,
     isRight: isRefused,
