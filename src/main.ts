@@ -10,6 +10,8 @@ if (major < 26 || (major === 26 && minor < 15))
     `Warning: FlockMQ needs Node.js 26.15 or later, and may fail on this version (${process.versions.node}).`,
   )
 
+const { cacheCompiledCode } = await import('./cli/compile-cache.ts')
+cacheCompiledCode()
 const { EXIT, exitAfterOutput, run } = await import('./cli/index.ts')
 
 // The `flockmq` command starts through /bin/sh, which may drop environment variables with `-` or `.` in their names. To

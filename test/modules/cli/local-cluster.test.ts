@@ -151,7 +151,8 @@ test.skipIf(spawnSync('script', ['--version']).status !== 0)(
   async () => {
     const basePort = await freeBase(3)
     const command = `exec ${await builtMain()} cluster 3 --base-port ${basePort}`
-    const env = { PATH: process.env.PATH, TMPDIR: scratch, NO_COLOR: '1' }
+    const { PATH, NODE_COMPILE_CACHE } = process.env
+    const env = { PATH, NODE_COMPILE_CACHE, TMPDIR: scratch, NO_COLOR: '1' }
     const terminal = new CliProcess(spawn('script', ['-qec', command, '/dev/null'], { env }))
     clusters.push(terminal)
     // The first node is the hardest case, because it has no seed.
