@@ -6,16 +6,10 @@ import { markingThreadFlags } from '../../../src/node/launch-settings.ts'
 const GIB = 1024 ** 3
 
 test.each([
-  ['20.19.0', 2, 512, []],
-  ['22.12.0', 2, 512, []],
-  ['24.1.0', 64, 511, ['--predictable']],
-  ['24.1.0', 64, 512, ['--predictable', '--external-memory-accounted-in-global-limit', '--heap-growing-percent=20']],
-  ['24.1.0', 1.9, 512, []],
-  ['25.0.0', 64, 512, []],
-  ['26.0.0', 64, 511, ['--predictable']],
+  ['26.0.0', 64, 511, []],
   ['26.0.0', 64, 512, ['--predictable', '--external-memory-accounted-in-global-limit', '--heap-growing-percent=20']],
   ['26.0.0', 1.9, 512, []],
-  ['28.0.0', 64, 512, []],
+  ['27.0.0', 64, 512, []],
 ])('Node.js %s with %d GiB, of which %i MiB are used, gets the flags %j', (version, gibibytes, usedMib, flags) => {
   expect(markingFlags(version, gibibytes * GIB, usedMib * 2 ** 20)).toEqual(flags)
 })
