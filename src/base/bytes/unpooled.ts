@@ -1,6 +1,6 @@
 /**
  * Gives bytes that are kept for long their own memory. `Buffer.from`, `allocUnsafe` and `concat` cut small buffers from a
- * pool, which has 64 KiB since Node.js 24.18, and each of them keeps its whole pool alive. So does a view of a slab or of
+ * pool of 64 KiB, and each of them keeps its whole pool alive. So does a view of a slab or of
  * a network frame.
  *
  * Own memory costs about 100 bytes more than a view, and above 64 bytes also 0.5 us. Use it where something begins to

@@ -421,7 +421,7 @@ let copiesLength = 0
 
 /**
  * Copies a queued write. Small copies share a buffer, which each of them keeps in memory. `Buffer.from` does the same,
- * but on Node.js 24 with 64 KiB, so a slow client's small writes would hold eight times as much.
+ * but with 64 KiB, so a slow client's small writes would hold eight times as much.
  */
 function copyOf(bytes: Buffer): Buffer {
   if (bytes.length >= COPIES_BYTES / 2) return Buffer.allocUnsafeSlow(bytes.length).fill(bytes)

@@ -56,10 +56,7 @@ export function spawnProgram(args: readonly string[], options: RunOptions = {}):
   return spawnCommand([process.execPath, ...nodeFlags, ...imports, ...args], options)
 }
 
-/**
- * Spawns any command, without the caller's FLOCKMQ_ variables. NODE_EXTRA_CA_CERTS is left out too: it makes Node.js 20 parse
- * all root certificates at startup, which takes 50 ms.
- */
+/** Spawns any command, without the caller's FLOCKMQ_ variables and extra CAs. */
 export function spawnCommand(
   words: readonly string[],
   options: Omit<RunOptions, 'preload' | 'nodeFlags'> = {},

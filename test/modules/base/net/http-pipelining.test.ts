@@ -61,7 +61,7 @@ test('a length that is hidden behind too many headers closes the connection', as
   const { socket, responses } = open()
   socket.push(`POST / HTTP/1.1\r\nHost: a\r\n${'a:\r\n'.repeat(3_000)}Content-Length: 1\r\n\r\nx${GET.repeat(100)}`)
   await nextTurn()
-  // Node.js 24 refuses such a request itself.
+  // Node.js may refuse such a request itself.
   expect(responses.length).toBeLessThanOrEqual(2)
   expect(socket.destroyed).toBe(true)
 })

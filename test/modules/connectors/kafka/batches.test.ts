@@ -1,4 +1,4 @@
-import zlib from 'node:zlib'
+import { zstdCompressSync } from 'node:zlib'
 import { compressionsAlgorithms, crc32c, createRecordsBatch, type MessageRecord } from '@platformatic/kafka'
 import { describe, expect, test } from 'vitest'
 import { seededRandom } from '../../../../src/base/time/clock.ts'
@@ -46,7 +46,7 @@ test.each<[string, (batch: Buffer) => Buffer]>([
   ['incorrect header check', (batch) => sealed(batch.fill(1, 22, 23))],
   ['its compressed data is invalid', (batch) => sealed(batch.fill(2, 22, 23))],
   ['its compressed data is invalid', (batch) => sealed(batch.fill(3, 22, 23))],
-  ['zstdCompressSync' in zlib ? '' : 'it is compressed with zstd', (batch) => sealed(batch.fill(4, 22, 23))],
+  ['Unknown frame descriptor', (batch) => sealed(batch.fill(4, 22, 23))],
   ['a record is malformed', (batch) => sealed(batch.fill(0xff, 61))],
   ['its format version is 1', (batch) => batch.fill(1, 16, 17).fill(2, 7, 8)],
 ])('an unreadable batch is reported, and the next is read: %s', (cause, damage) => {
@@ -63,13 +63,11 @@ test('a small record counts the decompressed batch that it keeps alive', () => {
   expect(entry!.bytes).toBeGreaterThan(5 << 20)
 })
 
-const { zstdCompressSync } = zlib as { zstdCompressSync?: typeof zlib.gzipSync }
-
-test.runIf(zstdCompressSync)('a zstd batch is read within the size limit, on Node.js 22.15 and later', () => {
+test('a zstd batch is read within the size limit', () => {
   const plain = batchOf(0, ['a', 'b'])
-  const batch = Buffer.concat([plain.subarray(0, 61), zstdCompressSync!(plain.subarray(61))])
+  const batch = Buffer.concat([plain.subarray(0, 61), zstdCompressSync(plain.subarray(61))])
   expect(read([sealed(batch.fill(4, 22, 23))])).toEqual({ seen: ['a', 'b'], next: 2n })
-  expect(() => decompress(4, zstdCompressSync!(Buffer.alloc(100_001)), 100_000)).toThrow('more than 100000 bytes')
+  expect(() => decompress(4, zstdCompressSync(Buffer.alloc(100_001)), 100_000)).toThrow('more than 100000 bytes')
 })
 
 test('a damaged offset range does not skip the batches after it', () => {
