@@ -89,7 +89,7 @@ async function bundle() {
     input: { main: 'src/main.ts', ...OTHER_ENTRIES },
     platform: 'node',
     preserveEntrySignatures: 'allow-extension',
-    plugins: [httpWithoutUndici()],
+    plugins: [httpWithoutUndici(), builtUrls()],
     external: (id) => INSTALLED.some((name) => id === name || id.startsWith(`${name}/`)),
     output: {
       dir: 'build',
@@ -158,6 +158,14 @@ function httpWithoutUndici() {
     name: 'http-without-undici',
     resolveId: { filter: { id: /^node:http$/ }, handler: () => '\0http' },
     load: { filter: { id: /^\0http$/ }, handler: () => code },
+  }
+}
+
+/** The sources name a thread or a process by its .ts file. The new name has the same length, so source maps stay valid. */
+function builtUrls() {
+  return {
+    name: 'built-urls',
+    renderChunk: (code) => ({ code: code.replaceAll('.ts", import.meta.url)', '.js", import.meta.url)'), map: null }),
   }
 }
 
@@ -256,6 +264,9 @@ function compileDeclarations(sources, options = {}) {
   const project = 'build/tsconfig.json'
   // `npm run check` does the type check, which would slow down every install from git.
   const compilerOptions = {
+    rootDir: '../src',
+    outDir: 'types',
+    noEmit: false,
     declaration: true,
     emitDeclarationOnly: true,
     stripInternal: true,

@@ -28,9 +28,6 @@ function projectOf(stage: Stage, files: readonly string[], skipsLong: boolean): 
     // The mode is part of the module cache's key, and all stages should share that cache.
     mode: 'test',
     plugins: [plainExports],
-    resolve: {
-      alias: [{ find: /^.*\/start-worker\.ts$/, replacement: resolve('test/support/start-source-worker.ts') }],
-    },
     test: {
       name: stage,
       include: files.filter((path) => stageOf(path) === stage),
@@ -59,6 +56,9 @@ function projectOf(stage: Stage, files: readonly string[], skipsLong: boolean): 
 const maxWorkers = process.env.VITEST_MAX_WORKERS ?? '100%'
 delete process.env.VITEST_MAX_WORKERS
 
+// The tests start hundreds of processes and threads, which then share their compiled code.
+process.env.NODE_COMPILE_CACHE ??= resolve('build/dev/compile-cache')
+
 export default defineConfig(({ mode }) => {
   const { stages, skipsLong } = selectionOf(mode)
   const files = testFiles().filter((path) => !(skipsLong && isLong(path)))
@@ -69,7 +69,7 @@ export default defineConfig(({ mode }) => {
       // Without this cache, each stage and each run would transform the broker's sources again.
       fsModuleCache: true,
       fsModuleCachePath: 'build/dev/modules',
-      globalSetup: ['test/suite/await-tools.ts', 'test/support/worker-sources.js'],
+      globalSetup: ['test/suite/await-tools.ts'],
       sequence: { sequencer: LongestFirst },
     },
   }

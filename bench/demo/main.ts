@@ -1,7 +1,7 @@
 /** `npm run demo`: takes a local cluster under load through growth, a partition and a crash, and counts the messages. */
-import { writeFileSync } from 'node:fs'
+import { mkdirSync, writeFileSync } from 'node:fs'
 import { constants } from 'node:os'
-import { resolve } from 'node:path'
+import { dirname, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { Command } from 'commander'
 import { errorMessage } from '../../src/base/errors.ts'
@@ -79,6 +79,7 @@ async function measure(cluster: LocalCluster, partition: Partition, flags: Flags
 }
 
 async function run(flags: Flags): Promise<number> {
+  mkdirSync(dirname(flags.report), { recursive: true })
   checkWritable(flags.report)
   const partition = new Partition(temporaryDirectory('demo'))
   announce('Starting n1, and n2 and n3 with n1 as their only seed. Ctrl-C stops the demo and deletes its data.')

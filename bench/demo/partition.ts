@@ -16,8 +16,8 @@ export class Partition {
   readonly nodeOptions: readonly string[]
   readonly #rulesFile: string
 
-  /** @param firewall the compiled `firewall.ts` */
-  constructor(directory: string, firewall = new URL('firewall.js', import.meta.url)) {
+  constructor(directory: string) {
+    const firewall = new URL('./firewall.ts', import.meta.url)
     this.#rulesFile = join(directory, 'rules.json')
     this.nodeOptions = ['--import', `${firewall}?${new URLSearchParams({ rules: this.#rulesFile })}`]
     this.heal()

@@ -54,7 +54,7 @@ const warmTimes = 20
 const goalRatio = 1.25
 /** Minimum fraction of seconds without CPU steal time. Below it, the remaining seconds are probably disturbed too. */
 const countedMin = 0.4
-const stormProgram = fileURLToPath(new URL('../harness/generator/storm.js', import.meta.url))
+const stormProgram = fileURLToPath(new URL('../harness/generator/storm.ts', import.meta.url))
 
 const noises = { flood, storm, crowd, 'tls-storm': storm } satisfies Record<string, Noise>
 type Name = keyof typeof noises

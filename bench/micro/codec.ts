@@ -1,7 +1,7 @@
 /**
  * Measures the MQTT codec's hot path, in nanoseconds per packet parsed or written.
  *
- *   npx tsc -p bench/tsconfig.json; node build/dev/bench/micro/codec.js
+ *   node bench/micro/codec.ts
  *
  * It uses 64 KiB chunks of packets with 64-byte payloads, as in a burst, and reports the best CPU time of seven rounds.
  * Waiting for a core does not count, but contention for caches and hyperthreads does.

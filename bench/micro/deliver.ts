@@ -2,7 +2,7 @@
  * Measures message forwarding between nodes, without the link: CPU microseconds per message to build batches at the
  * sender, and to deliver them to subscribers' outputs at the receiver.
  *
- *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/deliver.js [messages]
+ *     node bench/micro/deliver.ts [messages]
  */
 import { systemClock } from '../../src/base/time/clock.ts'
 import type { Dist } from '../../src/dist/index.ts'

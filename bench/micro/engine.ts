@@ -1,7 +1,7 @@
 /**
  * Measures the memory engine's tree with a million keys: CPU nanoseconds per operation, and bytes per entry.
  *
- *     npx tsc -p bench/tsconfig.json && node --expose-gc build/dev/bench/micro/engine.js
+ *     node --expose-gc bench/micro/engine.ts
  */
 import { seededRandom } from '../../src/base/time/clock.ts'
 import { Tree } from '../../src/kv/engine/memory/tree.ts'

@@ -2,7 +2,7 @@
  * Measures the inbox service on in-memory ranges: inserts, and delivery from insert to the feed's sink. It reports the
  * process's CPU time, so other load on the machine does not count.
  *
- *   npx tsc -p bench/tsconfig.json; node build/dev/bench/micro/inbox.js
+ *   node bench/micro/inbox.ts
  */
 
 import { silentLogger } from '../../src/base/logging.ts'

@@ -2,7 +2,7 @@
  * Measures topic matching: bytes per filter, nanoseconds per match, and the cost of route changes while topics are
  * cached.
  *
- *     npx tsc -p bench/tsconfig.json && node --expose-gc build/dev/bench/micro/match.js [filters...]
+ *     node --expose-gc bench/micro/match.ts [filters...]
  */
 
 import type { RouteChange } from '../../src/dist/index.ts'

@@ -1,7 +1,7 @@
 /**
  * Measures an ACL check, and an event without listeners, in nanoseconds.
  *
- *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/permissions.js
+ *     node bench/micro/permissions.ts
  */
 
 import { type Acl, AclIndex } from '../../src/auth/acl.ts'

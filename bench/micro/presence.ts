@@ -2,7 +2,7 @@
  * Measures the scan behind the presence counts and sorted lists, on RocksDB: its time, CPU time, heap and event loop
  * delay. All clients are offline, which is the most expensive case.
  *
- *     npx tsc -p bench/tsconfig.json && node --expose-gc build/dev/bench/micro/presence.js [states]
+ *     node --expose-gc bench/micro/presence.ts [states]
  */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -2,7 +2,7 @@
  * Measures Raft without disks or sockets: CPU microseconds per proposal on three replicas at several batch sizes, the
  * frame codec, and the cost of 1,000 idle groups before and after they quiesce.
  *
- *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/raft.js
+ *     node bench/micro/raft.ts
  */
 import { seededRandom } from '../../src/base/time/clock.ts'
 import {

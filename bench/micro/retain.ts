@@ -2,7 +2,7 @@
  * Measures retained messages: the time to store one, the memory per message, wildcard scans, and the longest time that
  * the event loop is blocked.
  *
- *     npx tsc -p bench/tsconfig.json && node --expose-gc build/dev/bench/micro/retain.js [--rocksdb] [messages...]
+ *     node --expose-gc bench/micro/retain.ts [--rocksdb] [messages...]
  */
 import { mkdtempSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,7 +1,7 @@
 /**
  * Measures a storage engine on this disk: durable puts at several concurrencies, batches, reads, scans and restart.
  *
- *   npx tsc -p bench/tsconfig.json; node --expose-gc build/dev/bench/micro/rocksdb.js [directory [lmdb]]
+ *   node --expose-gc bench/micro/rocksdb.ts [directory [lmdb]]
  *
  * It takes about half a minute and up to 1 GB of disk space, which is freed at the end.
  */

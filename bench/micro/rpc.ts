@@ -2,7 +2,7 @@
  * Measures RPC between two processes over loopback, and within one process: messages per second and CPU microseconds
  * each.
  *
- *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/rpc.js [seconds] [tls]
+ *     node bench/micro/rpc.ts [seconds] [tls]
  *
  * With `tls`, the links are encrypted with the cluster secret, as they are between hosts.
  * With the argument `serve`, it runs as the receiving process.

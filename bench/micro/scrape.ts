@@ -2,7 +2,7 @@
  * Measures one scrape of a node with a thousand busy tenants: the total time, the longest event loop stall, and the
  * response size.
  *
- *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/scrape.js [tenants]
+ *     node bench/micro/scrape.ts [tenants]
  */
 
 import { silentLogger } from '../../src/base/logging.ts'

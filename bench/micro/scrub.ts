@@ -1,7 +1,7 @@
 /**
  * Measures the periodic scrub of three replicas on real disks. They share this process, so its CPU time is divided by three.
  *
- *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/scrub.js [rocksdb|lmdb] [RECORD_BYTES] [STORE_MB]
+ *     node bench/micro/scrub.ts [rocksdb|lmdb] [RECORD_BYTES] [STORE_MB]
  */
 import { randomBytes } from 'node:crypto'
 import { mkdtempSync, rmSync } from 'node:fs'

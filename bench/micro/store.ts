@@ -1,7 +1,7 @@
 /**
  * Measures the round trip of a command through the client, store, range and memory engine, at several batch sizes.
  *
- *     npx tsc -p bench/tsconfig.json && node build/dev/bench/micro/store.js
+ *     node bench/micro/store.ts
  */
 
 import { silentLogger } from '../../src/base/logging.ts'

@@ -6,9 +6,9 @@ import { connectionsWithin } from '../process/fd-limit.ts'
 import { processLimits } from '../process/limits.ts'
 
 /** Path of the program that a worker runs. It is relative to this module, which the build leaves in the same place. */
-export const workerProgram = fileURLToPath(new URL('./workers/main.js', import.meta.url))
+export const workerProgram = fileURLToPath(new URL('./workers/main.ts', import.meta.url))
 /** Path of the program that tries a store after repeated crashes. */
-export const probeProgram = fileURLToPath(new URL('./repair/probe-main.js', import.meta.url))
+export const probeProgram = fileURLToPath(new URL('./repair/probe-main.ts', import.meta.url))
 
 /** Derives the options of the MQTT server from the configuration. */
 export function mqttOptions(config: Config, own = processLimits()): MqttOptions {

@@ -32,7 +32,7 @@ interface Given {
 }
 
 const WORKERS = 2
-const WORKER = new URL(import.meta.url.endsWith('.ts') ? './worker.ts' : './worker.js', import.meta.url)
+const WORKER = new URL('./worker.ts', import.meta.url)
 const PROGRESS_MS = 2_000
 /** Timeout for one run. A typical run takes a second. */
 const RUN_MS_MAX = 300_000

@@ -6,13 +6,7 @@ import { availableParallelism } from 'node:os'
  * Each thread of the compiler would infer the same types again, so each project gets one thread. Biome comes last,
  * because it can use every core that has become idle.
  */
-const CHECKS = [
-  'tsc -p bench/tsconfig.json --noEmit --singleThreaded',
-  'knip',
-  'node test/suite/check-console.ts',
-  'tsc -p deploy/tsconfig.json --singleThreaded',
-  'biome check --error-on-warnings .',
-]
+const CHECKS = ['tsc --singleThreaded', 'knip', 'node test/suite/check-console.ts', 'biome check --error-on-warnings .']
 
 /** Prints a command's output when it has ended, so that the outputs of two checks do not mix. */
 function run(command) {

@@ -5,8 +5,6 @@ import { until } from './wait.ts'
 
 const MAIN = resolve('build/main.js')
 const TYPES = resolve('build/types/plugin/contract.d.ts')
-const FLEET = resolve('build/dev/bench/cluster/ranges/process.js')
-const MODULES = resolve('build/dev/src')
 const LOCK = resolve('node_modules/.flockmq-build')
 const LOCK_MS_MAX = 60_000
 
@@ -18,37 +16,20 @@ const current = new Set<string>()
  * `await builtMain()`. A lock ensures that only one test file builds.
  */
 export function builtMain(): Promise<string> {
-  return built(MAIN, ['.build.js'], ['src'])
+  return built(MAIN, ['.build.js'])
 }
 
 /** Builds the type declarations that the package exports, if a source is newer. */
 export async function builtTypes(): Promise<void> {
-  await built(TYPES, ['.build.js', '--types'], ['src'])
-}
-
-/** Builds and returns the path of the `bench/cluster/ranges` store process. */
-export function builtFleet(): Promise<string> {
-  return built(FLEET, compiler('bench/tsconfig.json'), ['src', 'bench'])
-}
-
-/** Builds `src` as one file per module and returns the directory, for child processes that import single modules. */
-export async function builtModules(): Promise<string> {
-  await builtFleet()
-  return MODULES
-}
-
-/** Returns the arguments that run tsc. It emits output despite type errors, which the type check reports separately. */
-function compiler(project: string): string[] {
-  return ['node_modules/typescript/bin/tsc', '-p', project, '--noCheck']
+  await built(TYPES, ['.build.js', '--types'])
 }
 
 /** @param builder the Node.js arguments that build the program */
-async function built(program: string, builder: readonly string[], sources: readonly string[]): Promise<string> {
+async function built(program: string, builder: readonly string[]): Promise<string> {
   if (current.has(program)) return program
   await until('no other process is building', takeLock)
   try {
-    if (sources.some((folder) => isStale(program, folder)))
-      execFileSync(process.execPath, builder, { stdio: 'inherit' })
+    if (isStale(program)) execFileSync(process.execPath, builder, { stdio: 'inherit' })
   } finally {
     dropLock()
   }
@@ -73,9 +54,9 @@ function takeLock(): boolean {
   }
 }
 
-function isStale(program: string, folder: string): boolean {
+function isStale(program: string): boolean {
   const builtMs = modifiedMs(program)
-  return readdirSync(folder, { recursive: true, withFileTypes: true }).some(
+  return readdirSync('src', { recursive: true, withFileTypes: true }).some(
     (entry) =>
       /\.([jt]s|tsx|css|html|svg)$/.test(entry.name) && modifiedMs(`${entry.parentPath}/${entry.name}`) > builtMs,
   )

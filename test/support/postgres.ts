@@ -5,7 +5,7 @@ import { chownSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, 
 import { delimiter, join } from 'node:path'
 import { promisify } from 'node:util'
 import pg from 'pg'
-import { freePorts } from './free-ports.js'
+import { freePorts } from './free-ports.ts'
 
 const VERSIONS = '/usr/lib/postgresql'
 const BIN = (existsSync(VERSIONS) ? readdirSync(VERSIONS) : [])

@@ -100,7 +100,7 @@ function commandOf(program: Program, { host, port }: Address, subscription: Subs
         ...jobSeconds.map(String),
       ]
     case 'mqttjs':
-      return [process.execPath, fileURLToPath(new URL('mqttjs-consumer.js', import.meta.url)), ...args]
+      return [process.execPath, fileURLToPath(new URL('mqttjs-consumer.ts', import.meta.url)), ...args]
     case 'mosquitto_sub':
       return [
         ...[name, '-h', host, '-p', `${port}`, '-V', version, '-c', '-i', clientId, '-t', filter, '-q', `${qos}`],

@@ -1,5 +1,4 @@
 /** The `ranges` benchmarks, which run replicated ranges in local processes without the MQTT layer. */
-import { fileURLToPath } from 'node:url'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import { type FailureOptions, failures, idle, move, throughput } from './workloads.ts'
 
@@ -17,7 +16,6 @@ interface Given {
   heap?: number
 }
 
-const program = fileURLToPath(new URL('./process.js', import.meta.url))
 const log = (text: string) => process.stderr.write(`${text}\n`)
 
 /** Adds `ranges` to the command line. */
@@ -90,7 +88,7 @@ function fleetOf({ stores, ranges, cpuProf, heap }: Partial<Given>) {
   const nodeOptions: string[] = []
   if (cpuProf !== undefined) nodeOptions.push('--cpu-prof', `--cpu-prof-dir=${cpuProf}`)
   if (heap !== undefined) nodeOptions.push(`--max-old-space-size=${heap}`)
-  return { program, stores: stores!, ranges: ranges!, nodeOptions }
+  return { stores: stores!, ranges: ranges!, nodeOptions }
 }
 
 function show(metrics: Record<string, number | string>): void {

@@ -11,9 +11,9 @@ import { ChildCaller } from './calls.ts'
 import { Forwarder } from './forwarder.ts'
 import type { ProcessHandlers } from './process.ts'
 
+const PROGRAM = new URL('./process.ts', import.meta.url)
+
 export interface FleetOptions {
-  /** The compiled `process.js`. */
-  program: string
   ranges: number
   /** Number of initial stores. Each has a voter of every range. */
   stores: number
@@ -34,17 +34,15 @@ export class Member {
   readonly directory: string | null
   up = false
   address = ''
-  readonly #program: string
   readonly #nodeOptions: readonly string[]
   #incarnation = 0
   #child: ChildProcess | null = null
   #caller: ChildCaller<ProcessHandlers> | null = null
   #closed: Promise<unknown> = Promise.resolve()
 
-  constructor(name: string, directory: string | null, program: string, nodeOptions: readonly string[]) {
+  constructor(name: string, directory: string | null, nodeOptions: readonly string[]) {
     this.name = name
     this.directory = directory
-    this.#program = program
     this.#nodeOptions = nodeOptions
   }
 
@@ -58,7 +56,7 @@ export class Member {
 
   async start(): Promise<void> {
     const args = [this.name, String(++this.#incarnation), ...(this.directory === null ? [] : [this.directory])]
-    const child = fork(this.#program, args, { execArgv: [...this.#nodeOptions], serialization: 'advanced' })
+    const child = fork(PROGRAM, args, { execArgv: [...this.#nodeOptions], serialization: 'advanced' })
     this.#child = child
     this.#closed = once(child, 'exit')
     this.#caller = new ChildCaller(child)
@@ -97,7 +95,7 @@ export class Fleet {
     this.#options = options
     this.#directory = mkdtempSync(join(options.directory ?? tmpdir(), 'flockmq-fleet-'))
     for (let i = 1; i <= options.stores; i++) this.#add(`s${i}`)
-    this.client = new Member('client', null, options.program, NODE_FLAGS)
+    this.client = new Member('client', null, NODE_FLAGS)
   }
 
   /** Starts all processes and waits until every range has a leader. */
@@ -213,8 +211,8 @@ export class Fleet {
   }
 
   #add(name: string): Member {
-    const { program, nodeOptions = [] } = this.#options
-    const member = new Member(name, join(this.#directory, name), program, [...NODE_FLAGS, ...nodeOptions])
+    const { nodeOptions = [] } = this.#options
+    const member = new Member(name, join(this.#directory, name), [...NODE_FLAGS, ...nodeOptions])
     this.stores.push(member)
     return member
   }

@@ -51,7 +51,7 @@ const GOALS = { unmatched: 0.95, rewrite: 0.5, hot: 2 }
 const IN_FLIGHT = 64
 /** Each measurement follows a warm-up of this share of its duration. */
 const WARMUP_SHARE = 1 / 3
-const ALERTER = fileURLToPath(new URL('./alerter.js', import.meta.url))
+const ALERTER = fileURLToPath(new URL('./alerter.ts', import.meta.url))
 
 export function rulesCommand(program: Command): void {
   program

@@ -1,14 +1,12 @@
 /** Launches the built FlockMQ program, as users run it. Requires `npm run build`. */
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { NODE_FLAGS } from '../../../deploy/node-flags.ts'
 import { freePort } from '../../../test/support/free-ports.ts'
 import { brokerCore, startPinned } from '../child.ts'
 import type { Launch, Launched } from './launcher.ts'
 
-/** Path of the built program, relative to build/dev/bench/harness/brokers. */
-const ownProgram = fileURLToPath(new URL('../../../../main.js', import.meta.url))
+const ownProgram = resolve(import.meta.dirname, '../../../build/main.js')
 
 /** Returns the path of the program that is built in `checkout`, or by default in this checkout. */
 export function flockmqProgram(checkout?: string): string {

@@ -7,6 +7,6 @@ export const launchAedes = (launch: Launch): Promise<Launched> => launchPeer('ae
 export const launchCeiling = (launch: Launch): Promise<Launched> => launchPeer('ceiling', launch)
 
 async function launchPeer(name: string, { port }: Launch): Promise<Launched> {
-  const script = fileURLToPath(new URL(`./peers/${name}.js`, import.meta.url))
+  const script = fileURLToPath(new URL(`./peers/${name}.ts`, import.meta.url))
   return { child: startPinned(brokerCore, process.execPath, [script, String(port)]), apiPort: 0 }
 }

@@ -6,7 +6,7 @@ import { LatencyRecorder } from '../../../src/loadgen/latency.ts'
 import type { Latency, Target } from '../../../src/loadgen/spec.ts'
 import { brokerCore, type Child, generatorCore, startPinned } from '../child.ts'
 
-const program = fileURLToPath(new URL('../generator/probe.js', import.meta.url))
+const program = fileURLToPath(new URL('../generator/probe.ts', import.meta.url))
 /** A larger young generation, so that the probe collects garbage every ten seconds instead of every second. */
 const flags = ['--min-semi-space-size=16']
 const statPath = '/proc/stat'

@@ -11,7 +11,7 @@ import { watchEventLoop } from './event-loop.ts'
 import { measureRestart } from './restart.ts'
 import { measureStart } from './start.ts'
 
-const generator = fileURLToPath(new URL('../generator/main.js', import.meta.url))
+const generator = fileURLToPath(new URL('../generator/main.ts', import.meta.url))
 const rssEveryMs = 200
 /** Extra time allowed for connecting, draining and other phases that `--seconds` does not limit. */
 const spareMs = 120_000

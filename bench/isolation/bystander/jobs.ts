@@ -42,7 +42,7 @@ const HISTORY_TOPICS = 10
 const STORMING_CLIENTS = 2_000
 /** The other jobs run for this long before and after the TLS clients disconnect. */
 const OVERLAP_MS = 5_000
-const STORM_PROGRAM = fileURLToPath(new URL('../../harness/generator/storm.js', import.meta.url))
+const STORM_PROGRAM = fileURLToPath(new URL('../../harness/generator/storm.ts', import.meta.url))
 
 export async function connect({ target, stops }: Site, options: IClientOptions): Promise<MqttClient> {
   const client = await connectAsync(`mqtt://${target.host}:${target.port}`, { reconnectPeriod: 0, ...options })

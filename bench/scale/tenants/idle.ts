@@ -95,7 +95,7 @@ function start(tenants: number, { sessions, checkout }: Options): Promise<LocalC
 }
 
 function connect(devices: SilentDevices): Devices {
-  const child = fork(new URL('./silent-devices.js', import.meta.url), [JSON.stringify(devices)])
+  const child = fork(new URL('./silent-devices.ts', import.meta.url), [JSON.stringify(devices)])
   const ended = once(child, 'exit').then(([code, signal]) => {
     if (code !== 0) throw new Error(`The process of the devices failed (${code ?? signal})`)
   })

@@ -14,7 +14,7 @@ const idle = new Map<Worker, NodeJS.Timeout>()
  * Each concurrent call gets its own thread, so the caller must limit them (see `WorkPool`).
  */
 export async function hashOnThread(job: HashJob): Promise<Uint8Array> {
-  const worker = takeIdle() ?? startWorker(new URL('./worker.js', import.meta.url), 'password-hash', {})
+  const worker = takeIdle() ?? startWorker(new URL('./worker.ts', import.meta.url), 'password-hash', {})
   worker.ref()
   worker.postMessage(job)
   // If the worker thread fails, this `await` throws. The thread has then ended, so it is not returned to the idle pool.

@@ -7,7 +7,7 @@ import type { FromShard, ToShard } from './shard-protocol.ts'
 import type { FleetSpec } from './spec.ts'
 
 /** The build puts this module into a file of cli/commands, so the path must also resolve from there. */
-const SHARD_PROGRAM = fileURLToPath(new URL('../../loadgen/fleet/main.js', import.meta.url))
+const SHARD_PROGRAM = fileURLToPath(new URL('../../loadgen/fleet/main.ts', import.meta.url))
 
 export interface FleetOptions {
   /** The minimum number of processes. More are used if the open file limit or TLS requires them. */

@@ -22,9 +22,8 @@ export async function recordInputs(release: Release, scratch: string): Promise<v
   execFileSync('git', ['archive', '--output', `${root}.tar`, release, 'src', 'proto', 'package.json', 'tsconfig.json'])
   execFileSync('tar', ['-xf', `${root}.tar`, '-C', root])
   symlinkSync(resolve('node_modules'), join(root, 'node_modules'))
-  execFileSync('node_modules/.bin/tsc', ['-p', root, '--noCheck', '--outDir', join(root, 'build')], {
-    stdio: 'inherit',
-  })
+  const output = ['--noEmit', 'false', '--rootDir', join(root, 'src'), '--outDir', join(root, 'build')]
+  execFileSync('node_modules/.bin/tsc', ['-p', root, '--noCheck', ...output], { stdio: 'inherit' })
   const source = {} as Source
   for (const name of MODULES) {
     const file = join(root, isFirst(release) ? 'build/node' : 'build', `${name}.js`)

@@ -18,7 +18,7 @@ const HEAP_MIB_MAX = 256
 const RESIDENT_BYTES_MAX = 1024 * 1024 * 1024
 
 async function work({ name, first, seeds, current }: Job): Promise<void> {
-  const { target }: { target: FuzzTarget } = await import(`./targets/${name}.js`)
+  const { target }: { target: FuzzTarget } = await import(`./targets/${name}.ts`)
   parentPort!.postMessage(await fuzz(target, { first, seeds, onSeed: (seed) => Atomics.store(current, 0, seed) }))
 }
 

@@ -4,19 +4,17 @@ import { once } from 'node:events'
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { createServer, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
-import { pathToFileURL } from 'node:url'
+import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { Partition } from '../../../bench/demo/partition.ts'
 import { verdictOf } from '../../../bench/demo/verdict.ts'
 import { childrenOf } from '../../../src/loadgen/proc.ts'
-import { builtFleet, builtMain } from '../../support/build.ts'
+import { builtMain } from '../../support/build.ts'
 import { freePort, freePorts } from '../../support/free-ports.ts'
 import { until } from '../../support/wait.ts'
 import { CliProcess } from '../cli/run-cli.ts'
 
 const LONG = { tags: ['long'] }
-const BUILT = resolve('build/dev/bench/demo')
 
 function scratch(): string {
   const directory = mkdtempSync(join(tmpdir(), 'flockmq-demo-'))
@@ -32,9 +30,8 @@ function startNode(args: readonly string[], env: Record<string, string> = {}): C
 
 async function startDemo(): Promise<{ demo: CliProcess; temporary: string; report: string }> {
   await builtMain()
-  await builtFleet()
   const [temporary, report] = [scratch(), join(scratch(), 'demo.html')]
-  const args = [join(BUILT, 'main.js'), '--devices', '30', '--pause', '0', '--report', report]
+  const args = ['bench/demo/main.ts', '--devices', '30', '--pause', '0', '--report', report]
   return { demo: startNode(args, { TMPDIR: temporary }), temporary, report }
 }
 
@@ -48,11 +45,7 @@ test('a lost message fails the demo, and a repeated one does not', () => {
 })
 
 test('a cut drops datagrams, and holds TCP in both directions until it is healed', LONG, async () => {
-  await builtFleet()
-  const [[blocked, open], partition] = [
-    (await freePorts(2)) as [number, number],
-    new Partition(scratch(), pathToFileURL(join(BUILT, 'firewall.js'))),
-  ]
+  const [[blocked, open], partition] = [(await freePorts(2)) as [number, number], new Partition(scratch())]
   const [datagrams, streams] = [new Map<number, number[]>(), new Map<number, string>()]
   const sockets = new Map<number, Socket>()
   for (const port of [blocked, open]) {

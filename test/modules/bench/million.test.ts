@@ -1,12 +1,11 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
-import { builtFleet, builtMain } from '../../support/build.ts'
+import { builtMain } from '../../support/build.ts'
 
 async function million(options: string): Promise<string> {
   await builtMain()
-  await builtFleet()
-  const args = ['build/dev/bench/main.js', 'million', ...options.split(' ')]
+  const args = ['bench/main.ts', 'million', ...options.split(' ')]
   return (await promisify(execFile)(process.execPath, args)).stdout
 }
 

@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
 import { natsUsers } from '../../../bench/harness/brokers/nats.ts'
-import { builtFleet, builtMain } from '../../support/build.ts'
+import { builtMain } from '../../support/build.ts'
 
 test("NATS gets each device's login and rules, and an unrestricted back end", () => {
   const devices = [{ clientId: 'd1', username: 'one', password: 'secret' }]
@@ -18,9 +18,8 @@ test("NATS gets each device's login and rules, and an unrestricted back end", ()
 
 test('both loads run on three secured nodes, and lose nothing', { tags: 'long' }, async () => {
   await builtMain()
-  await builtFleet()
   const options = '--brokers flockmq --devices 10 --rate 50 --arrival 1 --warmup 1 --seconds 2'
-  const args = ['build/dev/bench/main.js', 'secured', ...options.split(' ')]
+  const args = ['bench/main.ts', 'secured', ...options.split(' ')]
   const { stdout } = await promisify(execFile)(process.execPath, args)
   expect(stdout).toMatch(/^messages per second +[1-9]/m)
   expect(stdout).toMatch(/^acknowledged per second +[1-9]/m)

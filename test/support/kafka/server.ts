@@ -6,7 +6,7 @@ import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
-import { freePorts } from '../free-ports.js'
+import { freePorts } from '../free-ports.ts'
 import { until, WAIT_MS_MAX } from '../wait.ts'
 
 const JARS = process.env.KAFKA_JARS ?? ''

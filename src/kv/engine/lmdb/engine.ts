@@ -114,7 +114,7 @@ export class LmdbEngine extends DiskEngine implements Engine {
       requireAddressSpace(path, mapBytes)
       let engine: LmdbEngine | null = null
       const setup = {
-        worker: new URL('./worker.js', import.meta.url),
+        worker: new URL('./worker.ts', import.meta.url),
         markerPath: join(options.path, 'durable'),
         acceptLoss,
         data: { path, mapBytes, signals, scrubDelayMs, shrink },

@@ -153,7 +153,7 @@ export class BadBlocks {
     const { path } = this.#source
     const scratch = join(path, MENDING_DIRECTORY, 'keys')
     const request: KeysRequest = { directory: join(path, 'rocksdb'), scratch, family, table, start, end }
-    const program = new URL('./keys-worker.js', import.meta.url)
+    const program = new URL('./keys-worker.ts', import.meta.url)
     const reply = (callBlocking(program, 'keys', request) ?? { failure: 'timeout' }) as KeysReply
     rmSync(scratch, { recursive: true, force: true })
     if ('failure' in reply)

@@ -45,7 +45,7 @@ export class BitCorrection {
     // An inspection reads the tables through symbolic links, and must change no byte.
     if (!lstatSync(path, { throwIfNoEntry: false })?.isFile()) return false
     const request: CorrectionRequest = { path, offset, bodyBytes, checksum }
-    const isCorrected = callBlocking(new URL('./correction-worker.js', import.meta.url), 'correction', request)
+    const isCorrected = callBlocking(new URL('./correction-worker.ts', import.meta.url), 'correction', request)
     if (typeof isCorrected !== 'boolean')
       throw readFailed(new Error(`${reason}, and the attempt to correct it failed: ${isCorrected ?? 'timeout'}`))
     this.#searches.set(table, searches + 1)

@@ -227,7 +227,7 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
       const { database, columns } = await openDatabase(binding, directory, openOptions(tuning, stored))
       const shared = new Int32Array(new SharedArrayBuffer(STATE_BYTES))
       const setup = {
-        worker: new URL('./worker.js', import.meta.url),
+        worker: new URL('./worker.ts', import.meta.url),
         markerPath: join(path, 'durable'),
         acceptLoss,
         data: { handle: binding.db_get_handle(database), state: shared, tuning, tolerant: damage.tolerant },

@@ -49,7 +49,7 @@ export class Prefetcher {
   }
 
   #start(): Worker {
-    const worker = startWorker(new URL('./prefetch-worker.js', import.meta.url), 'prefetch', { handle: this.#handle })
+    const worker = startWorker(new URL('./prefetch-worker.ts', import.meta.url), 'prefetch', { handle: this.#handle })
     worker.on('message', () => this.#waiting.shift()!())
     worker.on('error', (error: Error) =>
       process.emitWarning(

@@ -210,7 +210,7 @@ export class Reclaimer {
 export function runPassOnThread(request: PassRequest): Promise<PassResult | null> {
   return new Promise((resolve) => {
     let result: PassResult | null = null
-    startWorker(new URL('./reclaim-worker.js', import.meta.url), 'reclaim', request)
+    startWorker(new URL('./reclaim-worker.ts', import.meta.url), 'reclaim', request)
       .on('message', (message: PassResult) => (result = message))
       .on('error', (error: Error) =>
         process.emitWarning(`Cannot reclaim the disk space of deleted data: ${error.message}`),

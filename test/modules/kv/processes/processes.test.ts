@@ -1,6 +1,5 @@
-import { beforeAll, describe, expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { type FailureOptions, failures, idle, move } from '../../../../bench/cluster/ranges/workloads.ts'
-import { builtFleet } from '../../../support/build.ts'
 
 /** Failures to inject per kind; the full test uses 50. By default, one failure of one kind. */
 const ROUNDS = Number(process.env.ROUNDS ?? 1)
@@ -12,15 +11,10 @@ const MEASURE = process.env.MEASURE === '1'
 const TEST_MS = 240_000 + 30_000 * ROUNDS + 1_000 * MOVE_MIB
 
 const silent = () => {}
-let program = ''
-
-beforeAll(async () => {
-  program = await builtFleet()
-})
 
 describe('three stores in separate processes', () => {
   const run = (failure: FailureOptions['failure']) =>
-    failures({ program, stores: 3, ranges: 4, rounds: ROUNDS, rate: 500, failure }, silent)
+    failures({ stores: 3, ranges: 4, rounds: ROUNDS, rate: 500, failure }, silent)
 
   const goals = [
     ['kill', 1_500],
@@ -42,7 +36,7 @@ describe('three stores in separate processes', () => {
   test(
     'a range moves to a new store under writes, and nothing is lost',
     async () => {
-      const options = { program, stores: 3, ranges: 1, bytes: MOVE_MIB * 1_048_576, rate: 500, beforeMs: 200 }
+      const options = { stores: 3, ranges: 1, bytes: MOVE_MIB * 1_048_576, rate: 500, beforeMs: 200 }
       const { metrics } = await move({ ...options, nodeOptions: ['--max-old-space-size=256'] }, silent)
       expect(metrics).toMatchObject({ lost: 0, doubled: 0, unknown: 0, failed: 0 })
       expect(metrics.acknowledged).toBeGreaterThan(100)
@@ -52,7 +46,7 @@ describe('three stores in separate processes', () => {
   )
 
   test.runIf(MEASURE)('a thousand idle ranges use less than 5 percent of a core', async () => {
-    const { percentOfACore } = await idle({ program, stores: 3, ranges: 1_000, settleMs: 30_000, ms: 20_000 }, silent)
+    const { percentOfACore } = await idle({ stores: 3, ranges: 1_000, settleMs: 30_000, ms: 20_000 }, silent)
     expect(Number(percentOfACore)).toBeLessThan(5)
   })
 })

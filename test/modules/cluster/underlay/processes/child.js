@@ -1,14 +1,8 @@
-// Runs one underlay in its own process: `node child.js BUILD OPTIONS`. It prints its view as a line of JSON after each
+// Runs one underlay in its own process: `node child.js OPTIONS`. It prints its view as a line of JSON after each
 // change.
-import { pathToFileURL } from 'node:url'
-
-const [build, options] = process.argv.slice(2)
-const load = (path) => import(pathToFileURL(`${build}/${path}`).href)
-const [{ UnderlayDriver }, { systemClock, systemRandom }, { silentLogger }] = await Promise.all([
-  load('cluster/underlay/index.js'),
-  load('base/time/clock.js'),
-  load('base/logging.js'),
-])
+import { silentLogger } from '../../../../../src/base/logging.ts'
+import { systemClock, systemRandom } from '../../../../../src/base/time/clock.ts'
+import { UnderlayDriver } from '../../../../../src/cluster/underlay/index.ts'
 
 const host = new UnderlayDriver({
   clusterName: 'test',
@@ -27,7 +21,7 @@ const host = new UnderlayDriver({
   log: silentLogger,
   clock: systemClock,
   random: systemRandom,
-  ...JSON.parse(options),
+  ...JSON.parse(process.argv[2]),
 })
 const keepAlive = setInterval(() => {}, 60_000)
 let notice = 'start'

@@ -52,7 +52,7 @@ test.runIf(RUN).each([
   ['100 ms delay', ['delay 100']],
 ])('three namespaces heal after a partition, with %s', async (what, lines) => {
   const network = await Network.create()
-  const cluster = await ProcessCluster.create()
+  const cluster = new ProcessCluster()
   try {
     for (const line of lines) await network.change(line)
     for (let i = 0; i < HOSTS; i++) {

@@ -3,7 +3,6 @@ import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { builtModules } from '../../../../support/build.ts'
 
 const CHILD = resolve('test/modules/cluster/underlay/processes/child.js')
 
@@ -21,20 +20,11 @@ export type ProcessOptions = { [option: string]: unknown }
 export class ProcessCluster {
   readonly hosts: ProcessHost[] = []
   readonly #directory = mkdtempSync(join(tmpdir(), 'flockmq-processes-'))
-  readonly #build: string
-
-  private constructor(build: string) {
-    this.#build = build
-  }
-
-  static async create(): Promise<ProcessCluster> {
-    return new ProcessCluster(await builtModules())
-  }
 
   add(options: ProcessOptions, prefix: readonly string[] = []): ProcessHost {
     const id = `h${this.hosts.length}`
     const all = { hostId: id, statePath: join(this.#directory, `${id}.json`), ...options }
-    const host = new ProcessHost(id, [...prefix, process.execPath, CHILD, this.#build, JSON.stringify(all)])
+    const host = new ProcessHost(id, [...prefix, process.execPath, CHILD, JSON.stringify(all)])
     this.hosts.push(host)
     return host
   }

@@ -9,7 +9,7 @@ const REPEAT = Number(process.env.MEASURE ?? 1)
 const report = (text: string) => process.env.MEASURE !== undefined && process.stdout.write(`${text}\n`)
 
 async function using(run: (cluster: ProcessCluster) => Promise<void>): Promise<void> {
-  const cluster = await ProcessCluster.create()
+  const cluster = new ProcessCluster()
   try {
     await run(cluster)
   } finally {
