@@ -64,8 +64,7 @@ export class Admission {
   /** Calls `start` once the holder may run another request. Returns a function that frees the place, or stops waiting. */
   enterLane({ key, isOperator }: Holder, start: () => void): () => void {
     const fitting = this.memory.bytesMax / WORKING_BYTES
-    const lane = this.#lanes.get(key) ?? { running: 0, waiting: new Set<() => void>() }
-    this.#lanes.set(key, lane)
+    const lane = this.#lanes.getOrInsertComputed(key, () => ({ running: 0, waiting: new Set<() => void>() }))
     if (lane.running < (isOperator ? fitting : Math.min(TENANT_RUNNING_MAX, fitting / 4))) {
       lane.running++
       start()

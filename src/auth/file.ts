@@ -328,10 +328,8 @@ async function readText(path: string): Promise<string> {
 const tenantsByUsers = new WeakMap<object, string[]>()
 
 function otherTenantOf(users: ReadonlyMap<string, unknown>, user: string): string | null {
-  let tenants = tenantsByUsers.get(users)
-  if (tenants === undefined) {
-    tenants = [...new Set(Array.from(users.keys(), (key) => key.slice(0, key.indexOf('\0'))))]
-    tenantsByUsers.set(users, tenants)
-  }
+  const tenants = tenantsByUsers.getOrInsertComputed(users, () => [
+    ...new Set(Array.from(users.keys(), (key) => key.slice(0, key.indexOf('\0')))),
+  ])
   return tenants.find((tenant) => tenant !== DEFAULT_TENANT && users.has(userKey(tenant, user))) ?? null
 }

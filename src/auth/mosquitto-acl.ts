@@ -54,8 +54,7 @@ export class MosquittoAcl {
         section = sectionKey(name)
       } else if (keyword === 'pattern') this.#patterns.push(parseRule(rest, fail))
       else if (keyword === 'topic') {
-        if (!this.#sections.has(section)) this.#sections.set(section, [])
-        this.#sections.get(section)!.push(parseRule(rest, fail))
+        this.#sections.getOrInsert(section, []).push(parseRule(rest, fail))
       } else throw fail('expected "user", "topic" or "pattern", followed by a space, in a mosquitto ACL file')
     }
   }

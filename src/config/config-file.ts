@@ -92,9 +92,12 @@ const indexes = new WeakMap<object, Map<unknown, unknown>>()
 function childOf(node: unknown, key: unknown): unknown {
   const { isMap, isScalar, isSeq } = yaml()
   if (!isMap(node)) return isSeq(node) ? node.get(key, true) : undefined
-  if (!indexes.has(node))
-    indexes.set(node, new Map(node.items.map((pair) => [isScalar(pair.key) ? pair.key.value : pair.key, pair.value])))
-  return indexes.get(node)!.get(key)
+  return indexes
+    .getOrInsertComputed(
+      node,
+      () => new Map(node.items.map((pair) => [isScalar(pair.key) ? pair.key.value : pair.key, pair.value])),
+    )
+    .get(key)
 }
 
 /**

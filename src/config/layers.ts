@@ -407,9 +407,7 @@ export class Layers {
 
   #entriesOf(path: Path): Set<string> {
     const key = join(path)
-    let names = this.#entries.get(key)
-    if (!names) this.#entries.set(key, (names = new Set()))
-    return names
+    return this.#entries.getOrInsert(key, new Set())
   }
 
   #names(map: MapOption | RecordsOption | null, path: Path): string[] {

@@ -87,8 +87,7 @@ export function rulesByTenant(list: readonly unknown[]): Map<unknown, { index: n
   for (const [index, entry] of list.entries()) {
     const { tenant: given, ...rule } = isMapping(entry) ? entry : { tenant: null }
     const tenant = typeof given === 'number' ? String(given) : (given ?? DEFAULT_TENANT)
-    if (!tenants.has(tenant)) tenants.set(tenant, [])
-    tenants.get(tenant)!.push({ index, rule: isMapping(entry) ? rule : entry })
+    tenants.getOrInsert(tenant, []).push({ index, rule: isMapping(entry) ? rule : entry })
   }
   return tenants
 }

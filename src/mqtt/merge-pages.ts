@@ -29,9 +29,7 @@ export interface Pages {
 export function mergePages({ open, stored }: Pages, limit: number): { known: CollectedSession[]; next: string | null } {
   const known = new Map<string, CollectedSession>()
   const of = (client: string): CollectedSession => {
-    let found = known.get(client)
-    if (found === undefined) known.set(client, (found = { client, open: null, node: null, head: null }))
-    return found
+    return known.getOrInsert(client, { client, open: null, node: null, head: null })
   }
   for (const { node, page } of open) {
     for (const session of page.sessions) addOpen(of(session.client), session, node)

@@ -226,8 +226,7 @@ export class SharedScans {
     for (const entry of this.#entries.values()) {
       if (nowMs - entry.requestedMs > KEEP_MS && entry.run === null) this.#drop(entry)
       else if (entry.result !== null) {
-        const own = held.get(entry.scope.tenant) ?? { bytes: 0, entries: [] }
-        held.set(entry.scope.tenant, own)
+        const own = held.getOrInsert(entry.scope.tenant, { bytes: 0, entries: [] })
         own.entries.push(entry)
         own.bytes += entry.result.bytes
         bytes += entry.result.bytes

@@ -239,8 +239,13 @@ export class StreamStoreClient implements StreamStore {
       const { range, head } = heads.get(name)!
       if (head.removedMs > 0 || !led.has(range)) continue
       const key = name.slice(0, -1)
-      const total = streams.get(key) ?? { ...streamOf(name), messages: 0, bytes: 0, oldestMs: null, newestMs: null }
-      streams.set(key, total)
+      const total = streams.getOrInsertComputed(key, () => ({
+        ...streamOf(name),
+        messages: 0,
+        bytes: 0,
+        oldestMs: null,
+        newestMs: null,
+      }))
       const { messages, bytes, oldestMs, newestMs } = statusOf(head)
       total.messages += messages
       total.bytes += bytes
@@ -277,11 +282,7 @@ export class StreamStoreClient implements StreamStore {
   }
 
   #target(stream: StreamRef, partition: number): { name: PartitionName; key: Uint8Array } {
-    let targets = this.#targets.get(stream)
-    if (targets === undefined) {
-      targets = []
-      this.#targets.set(stream, targets)
-    }
+    const targets = this.#targets.getOrInsert(stream, [])
     if (targets[partition] === undefined) {
       const name = nameOf(stream, partition)
       targets[partition] = { name, key: new Uint8Array(headKey(name)) }

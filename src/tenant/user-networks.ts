@@ -43,7 +43,6 @@ export function isInNetworks(networks: readonly string[], address: string): bool
   if (address === UNIX_NETWORK) return networks.includes(UNIX_NETWORK)
   const client = parseAddress(address)
   if (client === null) return false
-  let ranges = parsed.get(networks)
-  if (ranges === undefined) parsed.set(networks, (ranges = networks.flatMap((entry) => parseRange(entry) ?? [])))
+  const ranges = parsed.getOrInsertComputed(networks, () => networks.flatMap((entry) => parseRange(entry) ?? []))
   return ranges.some((range) => range.address.kind() === client.kind() && client.match(range.address, range.prefix))
 }

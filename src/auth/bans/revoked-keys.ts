@@ -18,7 +18,7 @@ export class RevokedKeys {
       if (issuerKey !== null) this.#issuers.push(issuerKey)
       for (const { fingerprint, commonName, organization } of certificates) {
         this.#fingerprints.add(fingerprint)
-        this.#names.set(commonName, (this.#names.get(commonName) ?? new Set<string>()).add(organization))
+        this.#names.getOrInsert(commonName, new Set<string>()).add(organization)
       }
     }
   }

@@ -46,9 +46,7 @@ export class SigningKeys {
 
   of(key: CryptoKey): SigningKey {
     const id = idOf(KeyObject.from(key))
-    let signer = this.#signers.get(id)
-    if (signer === undefined) this.#signers.set(id, (signer = { missingSinceMs: null, isRevoked: false }))
-    return signer
+    return this.#signers.getOrInsert(id, { missingSinceMs: null, isRevoked: false })
   }
 
   /**

@@ -196,8 +196,7 @@ export class PasswordChecker {
     return this.#rechecks.run(attempt.credential.tenant, async () => {
       if (this.#withoutHash(attempt) === null) await this.#yieldToUrgent()
       const { digest } = attempt.credential
-      const hash = this.#rechecking.get(digest) ?? this.#hash(attempt, 'recheck')
-      this.#rechecking.set(digest, hash)
+      const hash = this.#rechecking.getOrInsertComputed(digest, () => this.#hash(attempt, 'recheck'))
       return await hash.finally(() => this.#rechecking.delete(digest))
     })
   }

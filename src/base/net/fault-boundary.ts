@@ -26,8 +26,7 @@ export function endIfInvariant(error: unknown): void {
 /** Logs a bug at its 1st, 2nd, 4th, 8th occurrence and so on, because a peer can repeat it at will. */
 export function logBug(log: Logger, fields: object, error: unknown): void {
   endIfInvariant(error)
-  const counts = occurrences.get(log) ?? new Map<string, number>()
-  occurrences.set(log, counts)
+  const counts = occurrences.getOrInsert(log, new Map<string, number>())
   // The message can quote the peer's input, so the place of the throw identifies the bug.
   const place = /^ +at .*/m.exec((error instanceof Error && error.stack) || '')?.[0] ?? ''
   const count = (counts.get(place) ?? 0) + 1

@@ -45,11 +45,11 @@ export class RetriedTasks {
     const nowMs = this.#options.clock.monotonic()
     for (const [name, task] of this.#tasks) if (!wanted.has(name) && !task.isRunning) this.#tasks.delete(name)
     for (const [name, { delayMs, run }] of wanted) {
-      let task = this.#tasks.get(name)
-      if (task === undefined) {
-        task = { dueMs: nowMs + delayMs, warnMs: nowMs + delayMs + WARN_MS, isRunning: false }
-        this.#tasks.set(name, task)
-      }
+      const task = this.#tasks.getOrInsert(name, {
+        dueMs: nowMs + delayMs,
+        warnMs: nowMs + delayMs + WARN_MS,
+        isRunning: false,
+      })
       if (task.isRunning || task.dueMs > nowMs) continue
       const reason = this.#options.blocked()
       if (reason === null) void this.#run(name, task, run)

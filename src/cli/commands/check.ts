@@ -105,8 +105,7 @@ async function readStore(engine: Engine, found: Findings): Promise<void> {
         found.damage.push({ family, range, key: key === null ? null : Buffer.from(key).toString('hex'), reason })
       },
       count: (tenant, what, by = 1) => {
-        const counts = found.tenants.get(tenant) ?? new Map<string, number>()
-        found.tenants.set(tenant, counts)
+        const counts = found.tenants.getOrInsert(tenant, new Map<string, number>())
         counts.set(what, (counts.get(what) ?? 0) + by)
       },
       step: () => {

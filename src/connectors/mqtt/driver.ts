@@ -196,8 +196,7 @@ function publishLocalState(context: Context, state: State): void {
 }
 
 function memoryOf({ connector, partition }: Context): PartitionMemory {
-  const partitions = memories.get(connector) ?? []
-  memories.set(connector, partitions)
+  const partitions = memories.getOrInsert(connector, [])
   const { definition } = connector
   partitions[partition] ??= {
     retry: new RetryState(definition.attemptsMax, outageGraceMs(definition)),

@@ -110,9 +110,7 @@ class PostgresConnection implements RemoteConnection {
     const pending = new Map<Destination, Row[]>()
     for (const row of rowsByMessage.flat()) {
       if (row.outcome !== undefined) continue
-      const rows = pending.get(row.destination)
-      if (rows === undefined) pending.set(row.destination, [row])
-      else rows.push(row)
+      pending.getOrInsert(row.destination, []).push(row)
     }
     const waiting = (): Row[] => {
       const later = this.#context.readAhead().map((outbound) => begun.get(outbound) ?? this.#rowsOf(outbound))
@@ -155,8 +153,9 @@ class PostgresConnection implements RemoteConnection {
   }
 
   #writerOf(destination: Destination): TableWriter {
-    const writer = this.#writers.get(destination) ?? new TableWriter(this.#session, destination, this.#context)
-    this.#writers.set(destination, writer)
-    return writer
+    return this.#writers.getOrInsertComputed(
+      destination,
+      () => new TableWriter(this.#session, destination, this.#context),
+    )
   }
 }

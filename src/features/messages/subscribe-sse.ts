@@ -104,8 +104,10 @@ export class LiveMessages {
     }
     const pageBytes = retained ? 2 * PAGE.bytesMax : 0
     charge?.add(distinct.reduce((sum, filter) => sum + filterBytesOf(filter), pageBytes))
-    const shared = this.#holders.get(holder.key) ?? { allowance: new Allowance(HOLDER_PER_SECOND_MAX), readers: 0 }
-    this.#holders.set(holder.key, shared)
+    const shared = this.#holders.getOrInsertComputed(holder.key, () => ({
+      allowance: new Allowance(HOLDER_PER_SECOND_MAX),
+      readers: 0,
+    }))
     shared.readers++
     const reader = new Reader(clock, table.repeats, sink, retained, shared.allowance, (message) =>
       this.#parts.meter.sentMessage(tenant, message),

@@ -68,9 +68,7 @@ export function mergePages(
 ): { groups: CollectedRange[]; next: string | null } {
   const groups = new Map<string, CollectedRange>()
   const groupOf = (id: string): CollectedRange => {
-    const group = groups.get(id) ?? { id, reports: new Map(), gossiped: null }
-    groups.set(id, group)
-    return group
+    return groups.getOrInsertComputed(id, () => ({ id, reports: new Map(), gossiped: null }))
   }
   let until: string | null = null
   for (const [store, { ranges, more }] of pages) {

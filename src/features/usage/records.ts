@@ -130,9 +130,9 @@ export class Transaction {
 
   #stored(key: RecordPosition): StoredRecord | null {
     const id = idOf(key)
-    if (!this.#read.has(id))
-      this.#read.set(id, this.records.get({ table: 'usage', tenant: key.tenant, name: key.name }))
-    return this.#read.get(id)!
+    return this.#read.getOrInsertComputed(id, () =>
+      this.records.get({ table: 'usage', tenant: key.tenant, name: key.name }),
+    )
   }
 }
 

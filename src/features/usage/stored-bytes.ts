@@ -69,8 +69,7 @@ export class StoredBytes {
     const ranges = [...led.values()]
     const replaced = new Map<string, boolean>()
     const isReplaced = (id: string): boolean => {
-      if (!replaced.has(id)) replaced.set(id, led.has(id) || covers(ranges, id, transaction.get(KEYS.range(id))))
-      return replaced.get(id)!
+      return replaced.getOrInsertComputed(id, () => led.has(id) || covers(ranges, id, transaction.get(KEYS.range(id))))
     }
     return (tenant, before) => {
       const stored = Object.fromEntries(Object.entries(before).filter(([id]) => !isReplaced(id)))

@@ -131,8 +131,7 @@ export class Inbox {
     const { pass, incarnations } = this
     demand(rest.length > 10, 'A storage key in the session store is truncated')
     const [incarnation, name] = [readU64(rest, 1), rest.subarray(10)]
-    if (!incarnations.has(incarnation)) incarnations.set(incarnation, new Parts())
-    const parts = incarnations.get(incarnation)!
+    const parts = incarnations.getOrInsertComputed(incarnation, () => new Parts())
     switch (rest[9]) {
       case PART_ENTRY: {
         demand(name.length === 8, 'The key of a queue entry is malformed')

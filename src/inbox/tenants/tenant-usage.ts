@@ -132,8 +132,7 @@ export class InboxUsageTracker implements InboxUsageByTenant {
       if (ranges !== undefined && !ranges.has(range)) continue
       for (const [tenant, stored] of tenants) {
         const name = named.has(tenant) || named.size < tenantsMax ? tenant : OTHER_TENANTS
-        let sum = named.get(name)
-        if (sum === undefined) named.set(name, (sum = emptyInboxUsage()))
+        const sum = named.getOrInsertComputed(name, () => emptyInboxUsage())
         add(sum, stored)
       }
     }

@@ -93,8 +93,7 @@ export class ClusterView implements MergeView, HomeView {
     for (const store of this.stores) this.#stores.set(store.id, store)
     for (const range of this.ranges) {
       const { service } = range.descriptor
-      if (!this.#byKeySpace.has(service)) this.#byKeySpace.set(service, [])
-      this.#byKeySpace.get(service)!.push(range)
+      this.#byKeySpace.getOrInsert(service, []).push(range)
       if (range.leaderStore !== null) this.leaders.add(range.leaderStore, service, 1)
     }
     const limiter = () => new CopyLimiter(rules.copiesMax, rules.copiesPerStoreMax)
@@ -156,8 +155,7 @@ export class ClusterView implements MergeView, HomeView {
 
   /** True if the load and size of all ranges of the key space are known. */
   isReported(keySpace: string): boolean {
-    if (!this.#reported.has(keySpace)) this.#reported.set(keySpace, isFullyReported(this.rangesOf(keySpace)))
-    return this.#reported.get(keySpace)!
+    return this.#reported.getOrInsertComputed(keySpace, () => isFullyReported(this.rangesOf(keySpace)))
   }
 
   alive(id: string): boolean {
@@ -505,12 +503,10 @@ export class ClusterView implements MergeView, HomeView {
   }
 
   #storesWhere(counts: Map<string, number>, keySpace: string, counted: (store: StoreView) => boolean): number {
-    let count = counts.get(keySpace)
-    if (count === undefined) {
-      count = this.stores.filter((store) => store.roles.includes(keySpace) && counted(store)).length
-      counts.set(keySpace, count)
-    }
-    return count
+    return counts.getOrInsertComputed(
+      keySpace,
+      () => this.stores.filter((store) => store.roles.includes(keySpace) && counted(store)).length,
+    )
   }
 
   /**

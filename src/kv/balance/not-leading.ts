@@ -32,8 +32,7 @@ export function notLeading(state: ClusterState, nowMs: number, rules: Rules, nam
     const ranges = view.ranges.filter(({ descriptor }) => view.hasRole(id, descriptor.service))
     const cause = targets.has(id) ? 'planned' : causeOf(view, id, ranges)
     const text = cause === 'spare' ? describeSpare(view, ranges, nameOf) : describe(view, cause)
-    if (!groups.has(text)) groups.set(text, { cause, names: [] })
-    groups.get(text)!.names.push(nameOf(id))
+    groups.getOrInsert(text, { cause, names: [] }).names.push(nameOf(id))
   }
   return [...groups].map(([text, { cause, names }]) => {
     const nodes = names.sort().slice(0, LISTED_MAX)

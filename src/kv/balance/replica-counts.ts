@@ -29,8 +29,7 @@ export class ReplicaCounts {
   }
 
   add(store: string, keySpace: string, by: number): void {
-    let counts = this.#byKeySpace.get(keySpace)
-    if (counts === undefined) this.#byKeySpace.set(keySpace, (counts = new Map()))
+    const counts = this.#byKeySpace.getOrInsert(keySpace, new Map())
     counts.set(store, (counts.get(store) ?? 0) + by)
     if (this.counts(keySpace)) this.#all.set(store, (this.#all.get(store) ?? 0) + by)
   }

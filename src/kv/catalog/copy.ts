@@ -103,7 +103,7 @@ export class CatalogCopy<Entry extends CatalogEntry> {
     if (record?.state === 'starting') this.starting.add(record)
     this.outdated[record !== null && formerDefaultsIn(this.kind, record).length > 0 ? 'add' : 'delete'](key)
     if (record !== null && before === null) {
-      this.#keysByTenant.set(record.tenant, (this.#keysByTenant.get(record.tenant) ?? new Set<string>()).add(key))
+      this.#keysByTenant.getOrInsert(record.tenant, new Set<string>()).add(key)
       this.#sortedKeys?.splice(indexAbove(this.#sortedKeys, key), 0, key)
     } else if (record === null && before !== null) {
       this.#sortedKeys?.splice(indexAbove(this.#sortedKeys, key) - 1, 1)

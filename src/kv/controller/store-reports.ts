@@ -208,11 +208,7 @@ export class StoreReports {
   #trackChanges(id: string, { descriptor, term }: RangeLeaderReport, nowMs: number): ChangeTimes {
     const { version, confVersion } = descriptor.epoch
     const epoch = `${version}/${confVersion}`
-    let memory = this.#changeTimes.get(id)
-    if (memory === undefined) {
-      memory = { epoch, term, changedMs: nowMs, ledMs: nowMs }
-      this.#changeTimes.set(id, memory)
-    }
+    const memory = this.#changeTimes.getOrInsert(id, { epoch, term, changedMs: nowMs, ledMs: nowMs })
     if (memory.epoch !== epoch) Object.assign(memory, { epoch, changedMs: nowMs })
     if (memory.term !== term) Object.assign(memory, { term, ledMs: nowMs })
     return memory

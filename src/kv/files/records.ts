@@ -65,8 +65,7 @@ export function decodeFileRecord(bytes: Uint8Array): FileRecord | null {
 export function fileRecord(state: MetaState, kind: string, key: string): FileRecord | null {
   const setting = state.setting(sectionOf(kind), key)
   if (setting === null) return null
-  if (!decoded.has(setting)) decoded.set(setting, decodeFileRecord(setting.value))
-  return decoded.get(setting)!
+  return decoded.getOrInsertComputed(setting, () => decodeFileRecord(setting.value))
 }
 
 /**

@@ -356,9 +356,7 @@ export class NodeHolder {
   }
 
   #requestsTo(leader: string): PendingLeaseRequests {
-    const requests = this.#bulkRequests.get(leader) ?? this.#newRequests()
-    this.#bulkRequests.set(leader, requests)
-    return requests
+    return this.#bulkRequests.getOrInsertComputed(leader, () => this.#newRequests())
   }
 
   #newRequests(): PendingLeaseRequests {

@@ -86,9 +86,7 @@ export class Mend {
   }
 
   reader(family: Family): PendingWritesReader {
-    let reader = this.#readers.get(family)
-    if (reader === undefined) this.#readers.set(family, (reader = new PendingWritesReader(this.#stored(family))))
-    return reader
+    return this.#readers.getOrInsertComputed(family, () => new PendingWritesReader(this.#stored(family)))
   }
 
   read<Value>(family: Family, key: Uint8Array, decode: (bytes: Uint8Array) => Value): Value | null {

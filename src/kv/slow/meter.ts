@@ -59,9 +59,7 @@ export class SpeedMeter {
 
   /** @param idleMs the part of the round trip in which this node's event loop had nothing to do */
   addRoundTrip(peer: string, ms: number, idleMs: number, nowMs: number): void {
-    const roundTrips = this.#roundTrips.get(peer) ?? []
-    roundTrips.push({ atMs: nowMs, ms, networkMs: idleMs >= IDLE_WAIT_MS ? ms : 0 })
-    this.#roundTrips.set(peer, roundTrips)
+    this.#roundTrips.getOrInsert(peer, []).push({ atMs: nowMs, ms, networkMs: idleMs >= IDLE_WAIT_MS ? ms : 0 })
   }
 
   /**

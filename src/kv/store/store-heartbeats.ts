@@ -97,8 +97,7 @@ export class StoreHeartbeats {
    * array. The result says nothing about a range that has woken since the array was made.
    */
   confirmAll(ranges: readonly Led[], done: (leads: boolean) => void): void {
-    const stores = this.#voters.get(ranges) ?? new Set(ranges.flatMap(otherVoters))
-    this.#voters.set(ranges, stores)
+    const stores = this.#voters.getOrInsertComputed(ranges, () => new Set(ranges.flatMap(otherVoters)))
     if (stores.size === 0) done(true)
     else this.#request(null, stores, () => this.#distinctSupports(ranges), done)
   }

@@ -41,8 +41,7 @@ export class Downloads {
 
   /** Runs a read from the store when it is the caller's turn. */
   async read<Result>(tenant: string, read: () => Promise<Result>): Promise<Result> {
-    const reads = this.#reads.get(tenant) ?? { count: 0, waiting: new Fifo<() => void>() }
-    this.#reads.set(tenant, reads)
+    const reads = this.#reads.getOrInsertComputed(tenant, () => ({ count: 0, waiting: new Fifo<() => void>() }))
     const deadlineMs = this.#clock.monotonic() + READ_WAIT_MS
     if (++reads.count > READS_MAX) await new Promise<void>((resolve) => reads.waiting.push(resolve))
     try {

@@ -29,8 +29,7 @@ export class UnauthenticatedConnections {
   /** Tracks a connection, or changes its weight. */
   add(peer: string, connection: Connection, weight = 1): void {
     const address = addressOf(peer)
-    let own = this.#byAddress.get(address)
-    if (own === undefined) this.#byAddress.set(address, (own = { weight: 0, connections: new Map() }))
+    const own = this.#byAddress.getOrInsertComputed(address, () => ({ weight: 0, connections: new Map() }))
     const change = weight - (own.connections.get(peer)?.weight ?? 0)
     own.connections.set(peer, { connection, weight })
     own.weight += change

@@ -192,8 +192,7 @@ export class CallAuthenticator {
   #checkNode(session: Http2Session, headers: IncomingHttpHeaders): void {
     const { identity } = this.#options
     const read = (key: string) => String(headers[key] ?? '')
-    const challenge = this.#challenges.get(session) ?? newNonce(identity)
-    this.#challenges.set(session, challenge)
+    const challenge = this.#challenges.getOrInsertComputed(session, () => newNonce(identity))
     if (read(NODE_AUTH.challenge) !== challenge) {
       throw new Refusal(status.UNAUTHENTICATED, 'the connection is not authenticated', {
         [NODE_AUTH.challenge]: challenge,

@@ -22,9 +22,7 @@ const STORED_FEATURES = { field_presence: 'EXPLICIT', utf8_validation: 'NONE' }
  * start-up stays fast.
  */
 export function schemaOf(file: string): Root {
-  let root = roots.get(file)
-  if (root === undefined) roots.set(file, (root = parseProto(protoDirectory(), file)))
-  return root
+  return roots.getOrInsertComputed(file, () => parseProto(protoDirectory(), file))
 }
 
 /** Like {@link schemaOf}, for messages that are stored on disk or in a backup. See {@link STORED_FEATURES}. */

@@ -194,9 +194,7 @@ export class WorkerProcess implements CreditHolder {
   }
 
   #useOf(listener: string, release: () => void): ListenerUse {
-    const use = this.#listeners.get(listener) ?? { open: 0, release, credit: 0, isRecalled: true, shared: null }
-    this.#listeners.set(listener, use)
-    return use
+    return this.#listeners.getOrInsert(listener, { open: 0, release, credit: 0, isRecalled: true, shared: null })
   }
 
   #receive(message: WorkerMessage, handle: ServerHandle | undefined): void {

@@ -27,12 +27,9 @@ export class StreamRepairer {
 
   /** Repairs a stream. Returns false if the metadata's leader confirms that it has been deleted. */
   repair(stream: StreamName): Promise<boolean> {
-    let running = this.#running.get(stream.id)
-    if (running === undefined) {
-      running = this.#repair(stream).finally(() => this.#running.delete(stream.id))
-      this.#running.set(stream.id, running)
-    }
-    return running
+    return this.#running.getOrInsertComputed(stream.id, () =>
+      this.#repair(stream).finally(() => this.#running.delete(stream.id)),
+    )
   }
 
   /** Whether the stream is recording, and `version`, which a partition has, is older. An absent partition has 0. */

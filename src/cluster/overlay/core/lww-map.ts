@@ -81,9 +81,7 @@ export class LwwMap {
     const found = new Map<number, Hint[]>()
     for (const hint of this.#hints.values()) {
       if (!buckets.has(hint.bucket)) continue
-      const others = found.get(hint.bucket)
-      if (others === undefined) found.set(hint.bucket, [hint])
-      else others.push(hint)
+      found.getOrInsert(hint.bucket, []).push(hint)
     }
     return found
   }

@@ -68,8 +68,7 @@ export class Findings implements CopyFindings {
 
   /** Returns false for the families of Raft. Their losses are reported with the ranges that they affect. */
   #remember({ family, first, last }: Loss): boolean {
-    const spans = this.#spans.get(family) ?? []
-    this.#spans.set(family, spans)
+    const spans = this.#spans.getOrInsert(family, [])
     if (spans.length < SPANS_MAX) spans.push({ start: first && Buffer.from(first), end: last && keyAfter(last) })
     else spans[0] = {}
     return family !== 'raft' && family !== 'meta'

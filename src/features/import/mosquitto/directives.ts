@@ -92,9 +92,7 @@ export class Section {
   readonly #byName = new Map<string, Directive[]>()
 
   add(directive: Directive): void {
-    const earlier = this.#byName.get(directive.name)
-    if (earlier === undefined) this.#byName.set(directive.name, [directive])
-    else earlier.push(directive)
+    this.#byName.getOrInsert(directive.name, []).push(directive)
   }
 
   /** Returns every directive of a name, and marks them as handled. */

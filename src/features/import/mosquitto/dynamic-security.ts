@@ -97,8 +97,7 @@ export function convertDynamicSecurity(file: string, text: string, conversion: C
   for (const [name, group] of root.index('groups', 'groupname')) {
     rolesOfGroup.set(name, rolesOf(group))
     for (const { name: user, priority } of linksOf(group, 'clients', 'username')) {
-      if (!groupsOfUser.has(user)) groupsOfUser.set(user, [])
-      groupsOfUser.get(user)!.push({ name, priority })
+      groupsOfUser.getOrInsert(user, []).push({ name, priority })
     }
   }
   const createdMs = Date.now()

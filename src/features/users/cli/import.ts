@@ -135,7 +135,7 @@ async function validate(
     for (const row of rows) {
       const { tenant, user } = review.add(row)
       if (user.password !== undefined && flags.onConflict !== 'skip')
-        withPasswords.set(tenant, (withPasswords.get(tenant) ?? new Set<string>()).add(user.name))
+        withPasswords.getOrInsert(tenant, new Set<string>()).add(user.name)
       if (flags.generate && !flags.tenantFromUser && tenant !== flags.tenant) {
         const problem = 'with plugins.tenantFromUser: false, the file of secrets cannot name a tenant'
         throw new BrokerError(

@@ -152,8 +152,7 @@ export class Manifest {
       return
     }
     if (edit.name !== null) this.#names.set(edit.family, edit.name)
-    const files = this.#files.get(edit.family) ?? new Map<number, File>()
-    this.#files.set(edit.family, files)
+    const files = this.#files.getOrInsert(edit.family, new Map<number, File>())
     for (const number of edit.deleted) files.delete(number)
     for (const [number, file] of edit.added) files.set(number, file)
   }

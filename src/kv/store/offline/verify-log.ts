@@ -33,8 +33,7 @@ export function verifyLogs(pass: Pass, applied: ReadonlyMap<string, number>, uni
   const logs = new Map<string, LogRecords>()
   pass.visit({}, (key, value) => {
     const range = rangeOfKey(key)
-    const log = logs.get(range) ?? { state: null, last: null, first: null, gone: null }
-    logs.set(range, log)
+    const log = logs.getOrInsert(range, { state: null, last: null, first: null, gone: null })
     const index = indexOf(key)
     if (index !== null) readEntry(log, index, value)
     else if (key.equals(tombstoneKey(range))) log.gone = decodeTombstone(value).replica

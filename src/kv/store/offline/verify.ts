@@ -94,8 +94,7 @@ function readMeta(pass: Pass, known: object, records: Map<string, RangeRecords>)
     const { range: id, kind, rest } = recordOf(key, keySpace)
     const name = `${keySpace}\0${id}`
     const empty = { service: keySpace, id, descriptor: null, applied: null, isUninitialized: false }
-    const record: RangeRecords = records.get(name) ?? { ...empty, marks: new Map(), answers: [] }
-    records.set(name, record)
+    const record: RangeRecords = records.getOrInsertComputed(name, () => ({ ...empty, marks: new Map(), answers: [] }))
     if (kind === 'd') record.descriptor = decodeDescriptor(value)
     else if (kind === 'a') record.applied = decodeApplied(value)
     else if (kind === 'c')

@@ -315,8 +315,7 @@ export class Acceptor {
     if (this.#sessionCount() >= this.#options.sessionsMax) return this.#refuse(connection, 'busy')
     const flow = new Flow(this.#options.links[hello.kind], this.#options.meters[hello.kind])
     const session = new Session(hello, offer.session, flow)
-    let kinds = this.#sessions.get(peer)
-    if (kinds === undefined) this.#sessions.set(peer, (kinds = new Map()))
+    const kinds = this.#sessions.getOrInsert(peer, new Map())
     kinds.set(hello.kind, session)
     return session
   }
