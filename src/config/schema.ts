@@ -19,7 +19,7 @@ import { RULES_OPTION } from './schema-rules.ts'
 import { STORE_OPTIONS } from './schema-store.ts'
 import { withSecretFiles } from './secrets.ts'
 
-/** Replication options of a stateful service. */
+/** Replication options of a key space. */
 const RANGE_OPTIONS = {
   replicas: {
     type: 'integer',

@@ -151,7 +151,7 @@ export interface FeatureRanges {
 
 /** A feature in one process. The node calls `start`, `configuration`, `routes`, `drain` and `stop` in this order. */
 export interface RunningFeature extends MetricSource {
-  /** The objects that the feature offers to the MQTT server. They are added to `Services.parts`. */
+  /** The objects that the feature offers to the MQTT server. They are added to `DataPlane.parts`. */
   parts?: object
   /** The feature's rows in the publish stage: its topic prefixes, the rules step, and its kinds of receivers. */
   prefixes?: readonly TopicPrefix[]

@@ -22,7 +22,7 @@ export const GUARANTEES: Tests = {
     'simulation/world/damage/damage: damage on a minority',
     'faults/damage/damage: a node is rebuilt',
   ],
-  'Intact data is never deleted': ['faults/damage/harmless: on all nodes at once', 'modules/node/store-identity'],
+  'Intact data is never deleted': ['faults/damage/harmless: on all nodes at once', 'modules/data-dir/store-identity'],
   'A consumer is limited only by its own speed': ['simulation/world/consumers-speed: drains a backlog'],
   'A SUBACK means routed': ['simulation/reference/simulated'],
   'Shared subscriptions': [
@@ -161,7 +161,7 @@ export const FEATURES: Tests = {
   'Backup and migration': [
     'modules/features/backup/restore',
     'modules/features/import/mosquitto',
-    'modules/node/salvage/releases',
+    'modules/features/backup/salvage/releases',
   ],
   Operations: [
     'modules/console/console: signs in and out',

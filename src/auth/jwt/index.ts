@@ -32,7 +32,7 @@ export interface JwtContext {
 }
 
 /**
- * Timeout for fetching the JWT key set. It is shorter than the default timeout for plugin calls; see `node/plugins.ts`.
+ * Timeout for fetching the JWT key set. It is shorter than the default timeout for plugin calls; see `runtime/plugins.ts`.
  */
 const FETCH_MS_MAX = 3_000
 

@@ -26,7 +26,7 @@ const RETRY_MS = 1_000
 export interface WillOrderParts extends OpenGates {
   ranges: Pick<InboxRanges, 'query'>
   clock: Clock
-  /** Returns null before the service has started. */
+  /** Returns null before the inbox has started. */
   publisher(): Pick<WillPublisher, 'publishWill'> | null
   confirm: ConfirmWill
 }

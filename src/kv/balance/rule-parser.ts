@@ -45,7 +45,7 @@ export function rulesFrom(texts: Iterable<RuleText>): Rules {
   return result
 }
 
-/** Returns all rules, including those of `services`, as texts that {@link rulesFrom} can parse. */
+/** Returns all rules, including those of `keySpaces`, as texts that {@link rulesFrom} can parse. */
 export function textsFrom(rules: Rules, keySpaces: readonly string[]): RuleText[] {
   const switches = BALANCERS.map((name): RuleText => [`enabled.${name}`, String(isEnabled(rules, name))])
   const numbers = Object.entries(rules).flatMap(([name, value]): RuleText[] =>

@@ -31,7 +31,7 @@ export interface Rules {
   spreadLoad: number
   /** True if an operator has set `spreadLoad`. A busy key space is then spread even if no node is short of CPU. */
   spreadsWithoutPressure: boolean
-  /** Per-service overrides of the default rules for replication, splits and merges ({@link KEY_SPACE_RULES}). */
+  /** Overrides, by key space, of the default rules for replication, splits and merges ({@link KEY_SPACE_RULES}). */
   services: Readonly<Record<string, Partial<KeySpaceRules>>>
   /** Time in ms that a store must be dead before its replicas are replaced on other stores. */
   replaceDeadAfterMs: number

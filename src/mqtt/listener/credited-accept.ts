@@ -30,7 +30,7 @@ export interface CreditedAcceptOptions {
 
 /**
  * A worker's side of a listening socket. It accepts as many connections as the main process has given it credit for, and
- * closes its handles when the credit is used up. `node/workers/accept-credit.ts` describes the protocol.
+ * closes its handles when the credit is used up. `runtime/workers/accept-credit.ts` describes the protocol.
  *
  * libuv accepts one connection per handle and event loop turn, so a worker that is behind requests further handles.
  */

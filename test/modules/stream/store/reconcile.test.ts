@@ -5,7 +5,7 @@ import { Pass } from '../../../../src/kv/range/reconcile.ts'
 import { decodeBlock } from '../../../../src/stream/store/block.ts'
 import { reconcileStreams } from '../../../../src/stream/store/reconcile.ts'
 import { AREA, NUMBER_BYTES, parseKey, SEGMENT_PART } from '../../../../src/stream/store/schema.ts'
-import { numbers } from '../../node/salvage/faults.ts'
+import { numbers } from '../../features/backup/salvage/faults.ts'
 import { messageOf, STREAM, StoreHarness } from './harness.ts'
 
 test('any mix of lost, outdated and current records becomes a partition that serves every block', async () => {

@@ -5,8 +5,8 @@ import type { AddressInfo } from 'node:net'
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
 import { startBroker, type TestBroker } from '../../support/broker.ts'
 import { freePorts } from '../../support/free-ports.ts'
+import { endAll, runCli } from '../cli/run-cli.ts'
 import { temporaryFolder } from '../plugin/helpers.ts'
-import { endAll, runCli } from './run-cli.ts'
 
 let open: TestBroker
 let withToken: TestBroker

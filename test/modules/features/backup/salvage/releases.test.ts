@@ -4,20 +4,20 @@ import { createReadStream, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { backupFormat } from '../../../../src/features/backup/all-stages.ts'
+import { backupFormat } from '../../../../../src/features/backup/all-stages.ts'
 import {
   type BackupRecord,
   type BackupSource,
   verifyBackup,
   writeBackup,
-} from '../../../../src/features/backup/format/index.ts'
-import { Findings } from '../../../../src/features/backup/salvage/findings.ts'
-import { salvageStore } from '../../../../src/features/backup/salvage/salvage.ts'
-import { DurableMarker } from '../../../../src/kv/engine/disk/durable-marker.ts'
-import { MemoryEngine } from '../../../../src/kv/engine/memory/engine.ts'
-import { Scratch } from '../../../../src/kv/engine/salvage/scratch.ts'
-import { archiveOf, backupOf, ENGINES } from '../../../compat/data-directory.ts'
-import { isFirst, RELEASES, type Release } from '../../../compat/release.ts'
+} from '../../../../../src/features/backup/format/index.ts'
+import { Findings } from '../../../../../src/features/backup/salvage/findings.ts'
+import { salvageStore } from '../../../../../src/features/backup/salvage/salvage.ts'
+import { DurableMarker } from '../../../../../src/kv/engine/disk/durable-marker.ts'
+import { MemoryEngine } from '../../../../../src/kv/engine/memory/engine.ts'
+import { Scratch } from '../../../../../src/kv/engine/salvage/scratch.ts'
+import { archiveOf, backupOf, ENGINES } from '../../../../compat/data-directory.ts'
+import { isFirst, RELEASES, type Release } from '../../../../compat/release.ts'
 import { filesIn, flip, randomFault, seeds, withChange } from './faults.ts'
 
 const format = backupFormat()
