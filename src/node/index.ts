@@ -97,10 +97,7 @@ function clockOfRun(outer: Clock): { clock: Clock; stopped: Promise<void>; end: 
 
 /** Resolves when the storage thread has been spawned, or when an engine without a thread has opened. */
 async function threadStarts(opening: Promise<unknown>): Promise<void> {
-  let onWorker = () => {}
-  const thread = new Promise<void>((resolve) => {
-    onWorker = resolve
-  })
+  const { promise: thread, resolve: onWorker } = Promise.withResolvers<void>()
   process.once('worker', onWorker)
   await Promise.race([opening, thread]).finally(() => process.off('worker', onWorker))
 }

@@ -65,7 +65,7 @@ type Waiting = Extract<UnderlayNotice, { type: 'waiting' }>
 
 /** Wires this node's cluster membership: SWIM, the state gossiped on top of it, RPC and the member list. */
 export class ClusterNode {
-  #onLeave = () => {}
+  readonly #left = Promise.withResolvers<void>()
   /** The nodes of the cluster, without their workers. */
   readonly members = (): readonly Member[] => this.memberList.list().members
   readonly nameOf = (id: string): string | null => this.memberList.nameOf(id)
@@ -88,7 +88,7 @@ export class ClusterNode {
   readonly incarnation: number
   readonly peers: Peers
   /** Resolves when {@link leave} has been called. */
-  readonly left = new Promise<void>((resolve) => (this.#onLeave = resolve))
+  readonly left = this.#left.promise
   readonly #setup: ClusterSetup
   readonly #stopPeerSync: (() => void)[]
   readonly #waiting: () => Waiting | null
@@ -382,7 +382,7 @@ export class ClusterNode {
    */
   leave(): void {
     this.#isLeaving = true
-    this.#onLeave()
+    this.#left.resolve()
   }
 
   /**

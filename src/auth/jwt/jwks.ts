@@ -32,12 +32,8 @@ const KEYS_MAX = 1000
 const WAITING_MAX = 1024
 
 /** The tokens that wait for a fetch which has not begun. */
-class NextFetch {
-  waiting = 0
-  resolve!: () => void
-  readonly promise = new Promise<void>((resolve) => {
-    this.resolve = resolve
-  })
+interface NextFetch extends PromiseWithResolvers<void> {
+  waiting: number
 }
 
 /**
@@ -100,7 +96,7 @@ export class RemoteKeys implements KeySource {
   }
 
   async newKeysFor(header: JWTHeaderParameters, wait?: LoginWait): Promise<readonly Key[]> {
-    const next = (this.#next ??= new NextFetch())
+    const next = (this.#next ??= { ...Promise.withResolvers<void>(), waiting: 0 })
     // These errors concern one login, so they have a type that the circuit breaker ignores.
     if (next.waiting === WAITING_MAX)
       throw new InvalidPluginResponse('Cannot verify the token: its key is unknown, and too many such tokens wait')

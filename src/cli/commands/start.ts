@@ -79,10 +79,7 @@ async function runNode(
   // An IPC channel means that `startDaemon` spawned this process and redirected its output to the log file.
   if (process.send !== undefined) startLogRotation(join(dataDir.path, LOG_FILE))
   const catchDamage = watchCrashes(log)
-  let started: (node: RunningNode) => void = () => {}
-  const running = new Promise<RunningNode>((resolve) => {
-    started = resolve
-  })
+  const { promise: running, resolve: started } = Promise.withResolvers<RunningNode>()
   const stopRequested = watchSignals(log, running)
   const configSource = await withKubernetesZone(configured, process.env, dataDir.path, log)
   const { config, warnings } = configSource.initial

@@ -133,8 +133,8 @@ export class DeadLetters {
   }
 
   async #wait(delayMs: number): Promise<void> {
-    let end = (): void => {}
-    const closed = new Promise<void>((resolve) => this.#waits.add((end = resolve)))
+    const { promise: closed, resolve: end } = Promise.withResolvers<void>()
+    this.#waits.add(end)
     await within(this.#options.clock, delayMs, closed)
     this.#waits.delete(end)
   }

@@ -165,9 +165,10 @@ export class Decommissioner {
     const info = this.info(nameOrId)
     if (info.state === 'member') return this.#withValues(info)
     if (info.id !== self || info.state !== 'leaving' || !info.plan?.done) return info
-    let wake = () => {}
-    await within(clock, REMOVAL_MS_MAX, new Promise<void>((resolve) => this.#awaitingRemoval.add((wake = resolve))))
-    this.#awaitingRemoval.delete(wake)
+    const { promise, resolve } = Promise.withResolvers<void>()
+    this.#awaitingRemoval.add(resolve)
+    await within(clock, REMOVAL_MS_MAX, promise)
+    this.#awaitingRemoval.delete(resolve)
     return this.info(self)
   }
 

@@ -58,8 +58,9 @@ export class MetadataCopy {
   /** Resolves when the metadata has arrived, or after `msMax`. */
   async wait(msMax = EXPECTED_MS): Promise<void> {
     if (!this.#missing) return
-    let end = (): void => {}
-    await within(this.#clock, msMax, new Promise<void>((resolve) => this.#waiting.add((end = resolve))))
-    this.#waiting.delete(end)
+    const { promise, resolve } = Promise.withResolvers<void>()
+    this.#waiting.add(resolve)
+    await within(this.#clock, msMax, promise)
+    this.#waiting.delete(resolve)
   }
 }

@@ -77,10 +77,7 @@ export async function runLoadTest(
     signal: ended.signal,
     report: () => {},
   }
-  let fail: (error: Error) => void = () => {}
-  const failure = new Promise<never>((_, reject) => {
-    fail = reject
-  })
+  const { promise: failure, reject: fail } = Promise.withResolvers<never>()
   setOnLost(fail)
   const interrupt = () => fail(new Error('Interrupted'))
   test.signal.addEventListener('abort', interrupt)

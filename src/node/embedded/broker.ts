@@ -135,10 +135,7 @@ async function waitUntilReady(node: RunningNode, failure: () => Error | null): P
  */
 function stopperOf({ node }: Config, log: Logger, stopNode: () => Promise<void>): Pick<Broker, 'stop' | 'closed'> {
   let stopping: Promise<void> | null = null
-  let onClosed: (error: Error | null) => void = () => {}
-  const closed = new Promise<Error | null>((resolve) => {
-    onClosed = resolve
-  })
+  const { promise: closed, resolve: onClosed } = Promise.withResolvers<Error | null>()
   const stop = () => {
     if (stopping !== null) return stopping
     stopping = new Promise<void>((resolve, reject) => {

@@ -95,11 +95,9 @@ export class WorkerPool {
    * once that wait is over.
    */
   #waiting: AcceptedConnection[] | null = []
-  #onStarted = () => {}
+  readonly #started = Promise.withResolvers<void>()
   /** Resolves when all workers have started, or the wait for that has timed out. */
-  readonly started = new Promise<void>((resolve) => {
-    this.#onStarted = resolve
-  })
+  readonly started = this.#started.promise
   #polls = 0
   #next = 0
   readonly #polling: BackgroundTask
@@ -273,7 +271,7 @@ export class WorkerPool {
     const waiting = this.#waiting ?? []
     this.#waiting = null
     for (const connection of waiting) this.dispatch(connection)
-    this.#onStarted()
+    this.#started.resolve()
   }
 
   #spawn(worker: Worker): void {

@@ -56,10 +56,7 @@ export async function findDuplicate(check: DuplicateCheck): Promise<Address | nu
     pings.map(encodeMessage),
   )
   const addresses = new Set(check.contacts.filter((address) => address !== ownAddress))
-  let finish: (duplicate: Address | null) => void = () => {}
-  const finished = new Promise<Address | null>((resolve) => {
-    finish = resolve
-  })
+  const { promise: finished, resolve: finish } = Promise.withResolvers<Address | null>()
   let roundsLeft = QUIET_ROUNDS
   let cancelRound = () => {}
 

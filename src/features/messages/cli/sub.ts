@@ -34,10 +34,7 @@ export async function sub(flags: SubFlags): Promise<number> {
 async function asClient(subscriptions: Subscription[], flags: SubFlags): Promise<number> {
   const { count = Number.POSITIVE_INFINITY } = flags
   let printed = 0
-  let enough = () => {}
-  const ended = new Promise<void>((resolve) => {
-    enough = resolve
-  })
+  const { promise: ended, resolve: enough } = Promise.withResolvers<void>()
   const client = await connectClient(flags, (message, acknowledge) => {
     // Once --count messages are printed, do not acknowledge further ones. If the session is persistent, the broker then
     // keeps them for the next connection.
