@@ -177,6 +177,6 @@ function outputOf(commands: readonly CliProcess[]): string {
 }
 
 function linePattern(line: string): RegExp {
-  const literals = line.split('...').map((text) => text.replaceAll(/[$()*+.?[\\\]^{|}]/g, '\\$&'))
+  const literals = line.split('...').map(RegExp.escape)
   return new RegExp(`^${literals.join('.*')}$`, 'm')
 }

@@ -68,6 +68,6 @@ function mask(text: string, forms: RegExp): string {
 }
 
 function compile(...further: string[]): RegExp {
-  const literals = [...secrets].sort((a, b) => b.length - a.length).map((each) => each.replace(/[^\w]/g, '\\$&'))
+  const literals = [...secrets].sort((a, b) => b.length - a.length).map(RegExp.escape)
   return new RegExp([...literals, STORED_TOKEN, ...further, JWT].join('|'), 'g')
 }

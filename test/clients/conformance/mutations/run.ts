@@ -45,7 +45,7 @@ async function run(filter: readonly string[], environment: NodeJS.ProcessEnv = {
 /** Returns the status of one test, or `broken` if its file does not load. */
 async function statusOf(title: string): Promise<string> {
   const { file, title: full } = tests.get(title)!
-  const pattern = full.replaceAll(/[.*+?^${}()|[\]\\]/g, '\\$&')
+  const pattern = RegExp.escape(full)
   const statuses = await run([`test/clients/conformance/${file}`, '-t', pattern], { CONFORMANCE_ANSWER_MS: ANSWER_MS })
   return statuses.get(title) ?? 'broken'
 }
