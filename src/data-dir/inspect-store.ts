@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempDisposableSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { BrokerError, errorMessage } from '../base/errors.ts'
@@ -20,25 +20,21 @@ export async function inspectStore(
 ): Promise<void> {
   const store = storePath(dataPath)
   refuseIfLossy(store)
-  const scratch = makeScratch(dataPath)
-  try {
-    const engine = await openCopy(store, scratch, open).catch((error: unknown) => {
-      const remedy = `. If no other node has its data, run \`flockmq salvage ${dataPath} FILE\` first, to save what is readable`
-      const cause = errorMessage(error).replaceAll(ordinaryPaths(scratch), dataPath)
-      throw new BrokerError('STORAGE_FAILED', error instanceof DamagedStoreError ? cause + remedy : cause)
-    })
-    await read(engine).finally(() => engine.close())
-  } finally {
-    rmSync(scratch, { recursive: true, force: true })
-  }
+  using scratch = makeScratch(dataPath)
+  const engine = await openCopy(store, scratch.path, open).catch((error: unknown) => {
+    const remedy = `. If no other node has its data, run \`flockmq salvage ${dataPath} FILE\` first, to save what is readable`
+    const cause = errorMessage(error).replaceAll(ordinaryPaths(scratch.path), dataPath)
+    throw new BrokerError('STORAGE_FAILED', error instanceof DamagedStoreError ? cause + remedy : cause)
+  })
+  await read(engine).finally(() => engine.close())
 }
 
 /** A container may have no writable temporary directory. */
-function makeScratch(dataPath: string): string {
+function makeScratch(dataPath: string): Disposable & { path: string } {
   try {
-    return mkdtempSync(join(tmpdir(), 'flockmq-inspect-'))
+    return mkdtempDisposableSync(join(tmpdir(), 'flockmq-inspect-'))
   } catch {
-    return mkdtempSync(join(dataPath, 'inspect-'))
+    return mkdtempDisposableSync(join(dataPath, 'inspect-'))
   }
 }
 

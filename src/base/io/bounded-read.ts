@@ -56,9 +56,11 @@ export async function readRegularFile(path: string, bytesMax: number): Promise<B
 export async function readFileEnd(path: string, bytesMax: number): Promise<Buffer> {
   const stats = await stat(path)
   requireKind(stats, false)
-  const file = await open(path, NONBLOCKING)
-  const reading = file.read({ buffer: Buffer.alloc(bytesMax), position: Math.max(0, stats.size - bytesMax) })
-  const { buffer, bytesRead } = await reading.finally(() => file.close())
+  await using file = await open(path, NONBLOCKING)
+  const { buffer, bytesRead } = await file.read({
+    buffer: Buffer.alloc(bytesMax),
+    position: Math.max(0, stats.size - bytesMax),
+  })
   return buffer.subarray(0, bytesRead)
 }
 
@@ -145,15 +147,11 @@ class Reading {
 }
 
 async function poll(path: string, reading: Reading): Promise<Buffer> {
-  const file = await open(path, NONBLOCKING)
-  try {
-    for (;;) {
-      const next = reading.take(await file.read(reading.buffer).then(({ bytesRead }) => bytesRead, nullIfBlocked))
-      if (typeof next !== 'number') return next
-      if (next > 0) await sleep(next)
-    }
-  } finally {
-    await file.close()
+  await using file = await open(path, NONBLOCKING)
+  for (;;) {
+    const next = reading.take(await file.read(reading.buffer).then(({ bytesRead }) => bytesRead, nullIfBlocked))
+    if (typeof next !== 'number') return next
+    if (next > 0) await sleep(next)
   }
 }
 

@@ -49,7 +49,7 @@ export class SourceFile {
     return value
   }
 
-  close(): void {
+  [Symbol.dispose](): void {
     if (this.#fd >= 0) closeSync(this.#fd)
   }
 

@@ -40,26 +40,18 @@ export async function* scanLog(path: string, onRecord: (record: LogRecord) => vo
 /** Yields the records of a file on a failing disk, and corrects single flipped bits. */
 export function* salvageLog(path: string): Generator<LogRecord> {
   const parser = new LogParser(true)
-  const file = new SourceFile(path)
-  try {
-    for (let at = 0; at < file.size; at += READ_BYTES) yield* parser.push(file.read(at, READ_BYTES), at)
-    yield* parser.flush()
-  } finally {
-    file.close()
-  }
+  using file = new SourceFile(path)
+  for (let at = 0; at < file.size; at += READ_BYTES) yield* parser.push(file.read(at, READ_BYTES), at)
+  yield* parser.flush()
 }
 
 /** Yields a file in pieces that end with a block, up to the size that it had at first. */
 export async function* piecesOf(path: string, from = 0): AsyncGenerator<Buffer> {
-  const file = await open(path, 'r')
-  try {
-    const { size } = await file.stat()
-    for (let at = from; at < size; at += READ_BYTES - (at % READ_BYTES)) {
-      const bytes = Buffer.allocUnsafe(Math.min(READ_BYTES - (at % READ_BYTES), size - at))
-      yield bytes.subarray(0, (await file.read(bytes, 0, bytes.length, at)).bytesRead)
-    }
-  } finally {
-    await file.close()
+  await using file = await open(path, 'r')
+  const { size } = await file.stat()
+  for (let at = from; at < size; at += READ_BYTES - (at % READ_BYTES)) {
+    const bytes = Buffer.allocUnsafe(Math.min(READ_BYTES - (at % READ_BYTES), size - at))
+    yield bytes.subarray(0, (await file.read(bytes, 0, bytes.length, at)).bytesRead)
   }
 }
 

@@ -45,35 +45,27 @@ export class Table {
   constructor(path: string, codecs: Codecs) {
     this.#path = path
     this.#codecs = codecs
-    const file = new SourceFile(path)
+    using file = new SourceFile(path)
     this.size = file.size
-    try {
-      this.#survey(file)
-    } finally {
-      file.close()
-    }
+    this.#survey(file)
   }
 
   /** Yields the puts and deletes in key order. */
   *entries(listener: TableListener): Generator<TableEntry, void> {
-    const file = new SourceFile(this.#path)
-    try {
-      let previous: Buffer | undefined
-      let gapAt: number | null = null
-      for (const { at, entries } of this.#dataBlocks(file, listener)) {
-        if (entries === null) {
-          gapAt ??= at
-          continue
-        }
-        if (gapAt !== null) listener.unreadable(gapAt, previous, entries[0]!.key)
-        gapAt = null
-        previous = entries.at(-1)!.key
-        yield* entries
+    using file = new SourceFile(this.#path)
+    let previous: Buffer | undefined
+    let gapAt: number | null = null
+    for (const { at, entries } of this.#dataBlocks(file, listener)) {
+      if (entries === null) {
+        gapAt ??= at
+        continue
       }
-      if (gapAt !== null) listener.unreadable(gapAt, previous, undefined)
-    } finally {
-      file.close()
+      if (gapAt !== null) listener.unreadable(gapAt, previous, entries[0]!.key)
+      gapAt = null
+      previous = entries.at(-1)!.key
+      yield* entries
     }
+    if (gapAt !== null) listener.unreadable(gapAt, previous, undefined)
   }
 
   *#dataBlocks(file: SourceFile, listener: TableListener): Generator<{ at: number; entries: TableEntry[] | null }> {

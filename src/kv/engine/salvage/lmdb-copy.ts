@@ -49,12 +49,8 @@ interface TreeState {
 }
 
 export async function copyLmdb(directory: string, parts: LmdbCopyParts): Promise<void> {
-  const source = new SourceFile(join(directory, FILE))
-  try {
-    await new LmdbCopy(pagesIn(source), parts).run()
-  } finally {
-    source.close()
-  }
+  using source = new SourceFile(join(directory, FILE))
+  await new LmdbCopy(pagesIn(source), parts).run()
 }
 
 class LmdbCopy {

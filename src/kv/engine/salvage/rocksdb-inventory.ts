@@ -83,10 +83,8 @@ export class Inventory {
 }
 
 function readCurrent(directory: string): string | undefined {
-  const file = new SourceFile(join(directory, 'CURRENT'))
-  const text = file.read(0, 64).toString()
-  file.close()
-  return manifestNameIn(text)
+  using file = new SourceFile(join(directory, 'CURRENT'))
+  return manifestNameIn(file.read(0, 64).toString())
 }
 
 interface LoggedWrite {

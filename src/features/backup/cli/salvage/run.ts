@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import { createReadStream, mkdtempSync, rmSync } from 'node:fs'
+import { createReadStream, mkdtempDisposableSync, rmSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { describeFileError } from '../../../../base/io/text-file.ts'
 import { escapeLines } from '../../../../base/text/escape.ts'
@@ -98,13 +98,9 @@ function verdictOf(isComplete: boolean, { lastWrite, counts }: Result): string {
 
 /** Calls `use` with an empty database in a temporary directory below `parent`. */
 async function withScratch(parent: string, step: Step, use: (scratch: Scratch) => Promise<Result>): Promise<Result> {
-  const path = mkdtempSync(join(parent, 'flockmq-salvage-'))
-  try {
-    const engine = await openScratchEngine(path)
-    return await use(new Scratch(engine, (bytes) => step('Copied', bytes))).finally(() => engine.close())
-  } finally {
-    rmSync(path, { recursive: true, force: true })
-  }
+  using directory = mkdtempDisposableSync(join(parent, 'flockmq-salvage-'))
+  const engine = await openScratchEngine(directory.path)
+  return await use(new Scratch(engine, (bytes) => step('Copied', bytes))).finally(() => engine.close())
 }
 
 /** Writes the backup, and reads it back, because the output may be on the failing disk. */
