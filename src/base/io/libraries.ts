@@ -7,6 +7,7 @@ import { createRequire } from 'node:module'
 
 const require = createRequire(import.meta.url)
 
+export const editDistance = lazy<typeof import('damerau-levenshtein')>('damerau-levenshtein')
 /** The WHATWG Encoding Standard, of which Node.js lacks the part that reads a byte order mark. */
 export const encoding = lazy<typeof import('@exodus/bytes/encoding-lite.js')>('@exodus/bytes/encoding-lite.js')
 export const grpcJs = lazy<typeof import('@grpc/grpc-js')>('@grpc/grpc-js')

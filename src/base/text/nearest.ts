@@ -1,4 +1,4 @@
-import damerauLevenshtein from 'damerau-levenshtein'
+import { editDistance } from '../io/libraries.ts'
 
 /**
  * Returns the candidate that is the fewest edits away, if it is close enough to be a typing error. An edit adds, removes or
@@ -14,7 +14,7 @@ export function nearest(
   for (const candidate of candidates) {
     // The distance is at least the difference in length, so a long word costs no comparison.
     if (Math.abs(word.length - candidate.length) >= bestEdits) continue
-    const { steps } = damerauLevenshtein(word.toLowerCase(), candidate.toLowerCase())
+    const { steps } = editDistance()(word.toLowerCase(), candidate.toLowerCase())
     if (steps < bestEdits && steps < candidate.length) [best, bestEdits] = [candidate, steps]
   }
   return best

@@ -1,5 +1,5 @@
 import { isIPv4, isIPv6 } from 'node:net'
-import { crc32c } from '../../base/bytes/crc32c.ts'
+import { crc32c } from '../../base/io/crc32c.ts'
 
 /**
  * Parses the PROXY protocol header that a proxy sends before the client's data. It is strict: anything that the

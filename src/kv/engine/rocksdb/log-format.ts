@@ -5,7 +5,7 @@
  *     fragment  masked CRC-32C of the type and payload u32 LE | payload length u16 LE | type u8 | payload
  */
 import { open } from 'node:fs/promises'
-import { crc32c } from '../../../base/bytes/crc32c.ts'
+import { crc32c } from '../../../base/io/crc32c.ts'
 import { correctBit, POLYNOMIALS } from '../disk/flipped-bit.ts'
 import { SourceFile } from '../disk/source-file.ts'
 
