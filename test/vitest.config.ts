@@ -5,11 +5,11 @@ import { DURATIONS } from './suite/durations.ts'
 import { plainExports } from './suite/plain-exports.ts'
 import { isLong, STAGES, type Stage, stageOf, testFiles } from './suite/stages.ts'
 
-/** Starts the longest files first, so that no worker is idle at the end of a stage. */
+/** Starts the longest files first, so that no worker is idle at the end of a stage. A new file may be one. */
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     return files
-      .map((file) => ({ file, seconds: DURATIONS[relative('.', file.moduleId).replaceAll('\\', '/')] ?? 0 }))
+      .map((file) => ({ file, seconds: DURATIONS[relative('.', file.moduleId).replaceAll('\\', '/')] ?? Infinity }))
       .sort((a, b) => b.seconds - a.seconds || a.file.moduleId.localeCompare(b.file.moduleId))
       .map(({ file }) => file)
   }
@@ -19,7 +19,7 @@ class LongestFirst extends BaseSequencer {
 function selectionOf(mode: string): { stages: readonly Stage[]; skipsLong: boolean } {
   const namesFiles = parseCLI(['vitest', ...process.argv.slice(2)]).filter.length > 0
   if (mode === 'quick' && !namesFiles) return { stages: ['quick'], skipsLong: true }
-  if (mode === 'slow' && !namesFiles) return { stages: ['simulations', 'processes'], skipsLong: false }
+  if (mode === 'slow' && !namesFiles) return { stages: STAGES.slice(1), skipsLong: false }
   return { stages: STAGES, skipsLong: mode === 'ci' }
 }
 

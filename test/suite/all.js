@@ -15,9 +15,9 @@ const REPORTER = join(import.meta.dirname, 'all/reporter.js')
 const DURATIONS_PATH = 'test/suite/durations.json'
 /** The checks are recorded like a test file. */
 const CHECKS = { path: 'npm run check', stage: 'checks', seconds: 60 }
-const STAGES = ['checks', 'quick', 'simulations', 'processes']
+const STAGES = ['checks', 'quick', 'simulations', 'sockets', 'processes']
 /** The seconds that are assumed for a file without a recorded duration. */
-const ASSUMED_SECONDS = { quick: 1, simulations: 10, processes: 30 }
+const ASSUMED_SECONDS = { quick: 1, simulations: 10, sockets: 10, processes: 30 }
 
 const durations = JSON.parse(readFileSync(DURATIONS_PATH, 'utf8'))
 const node = (args, env) => spawnSync(process.execPath, args, { stdio: 'inherit', env: { ...process.env, ...env } })

@@ -4,12 +4,17 @@
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { posix } from 'node:path'
-import { LONG, PROCESSES, QUICK, SIMULATIONS } from './files.ts'
+import { LONG, PROCESSES, QUICK, SIMULATIONS, SOCKETS } from './files.ts'
 
-export const STAGES = ['quick', 'simulations', 'processes'] as const
+export const STAGES = ['quick', 'simulations', 'sockets', 'processes'] as const
 export type Stage = (typeof STAGES)[number]
 
-export const LISTED: Record<Stage, readonly string[]> = { quick: QUICK, simulations: SIMULATIONS, processes: PROCESSES }
+export const LISTED: Record<Stage, readonly string[]> = {
+  quick: QUICK,
+  simulations: SIMULATIONS,
+  sockets: SOCKETS,
+  processes: PROCESSES,
+}
 
 /** The modules with which a test can start a process, or a cluster in real time. */
 const REAL =
