@@ -15,7 +15,7 @@ export interface NodeIdentity {
    * then combined with the node's gossip IP address because that may change at run time.
    */
   rpc: string | null
-  /** The protections that the node's RPC port accepts. Releases before 0.5.0 ignore this entry. */
+  /** The protections that the node's RPC port accepts. */
   protections?: readonly string[] | undefined
   /** Only for a worker: the id of the node that it belongs to. */
   parent?: NodeId | undefined
@@ -56,9 +56,9 @@ export function isSameNode(a: MemberRecord, b: MemberRecord): boolean {
   return (parentOf(a) ?? a.id) === (parentOf(b) ?? b.id)
 }
 
-/** Returns the protections that a member's RPC port accepts, or null if its release announces none. */
-export function announcedProtections({ metadata }: MemberRecord): string[] | null {
-  return metadata.get('tls')?.split(',') ?? null
+/** Returns the protections that a member's RPC port accepts. */
+export function announcedProtections({ metadata }: MemberRecord): string[] {
+  return metadata.get('tls')?.split(',') ?? []
 }
 
 /** Returns the name under which a worker gossips and appears in logs. */

@@ -1,5 +1,5 @@
 import { DIST_PROTO, type DistRpc } from '../rpc/generated/dist.ts'
-import type { LegacyAdapter, ServiceClient, ServiceDefinition, ServiceHost } from '../rpc/index.ts'
+import type { ServiceClient, ServiceDefinition, ServiceHost } from '../rpc/index.ts'
 
 /**
  * The RPC deadline for listing subscription routes. A range without a quorum fails the read after a timeout of its own.
@@ -26,6 +26,6 @@ export type DistClient = ServiceClient<DistRpc>
  * Creates a client of the Dist (subscription routing) service. Remote calls go to nodes with the `mqtt` role, because
  * those hold the whole routing table. A node with only the `dist` role would have to forward the call.
  */
-export function createDistClient(host: ServiceHost, legacy: LegacyAdapter<DistRpc>): DistClient {
-  return host.client({ ...DIST_SERVICE, role: 'mqtt' }, legacy)
+export function createDistClient(host: ServiceHost): DistClient {
+  return host.client({ ...DIST_SERVICE, role: 'mqtt' })
 }

@@ -12,7 +12,6 @@ import { DistStoreClient, type RouteChanged, type RouteRanges } from './store-cl
 
 export { createDistClient, DIST_SERVICE, type DistClient } from './client.ts'
 export type * from './contract.ts'
-export { legacyDist } from './legacy.ts'
 export { countQueues, countStored } from './match/entry.ts'
 export { WAIT_MS as MATCH_WAIT_MS } from './match-barrier.ts'
 export { DistServer } from './server.ts'

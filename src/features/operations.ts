@@ -87,7 +87,7 @@ function openShared(node: NodeParts): Shared {
   const memory = cluster.callerMemory
   return {
     publisher: new ApiPublisher({ router, settings: plugins.settings, hlc, clock, packetBytesMax, memory }),
-    mqttClient: new MqttServiceClient(cluster.services, cluster.control, () => ranges.isEvicted()),
+    mqttClient: new MqttServiceClient(cluster.services, () => ranges.isEvicted()),
     inboxClient: startInbox(node),
     diagnostics: startDiagnostics(node),
   }

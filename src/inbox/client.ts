@@ -57,12 +57,8 @@ export const INBOX_SERVICE: ServiceDefinition<InboxRpc> = {
 export class InboxClient {
   readonly #inbox: Stub<InboxRpc>
 
-  /**
-   * @param standIn handles requests about stored sessions locally if the chosen node runs an older release without this
-   * gRPC service
-   */
-  constructor(host: ServiceHost, standIn: InboxRpc) {
-    this.#inbox = host.client(INBOX_SERVICE, () => standIn).any
+  constructor(host: ServiceHost) {
+    this.#inbox = host.client(INBOX_SERVICE).any
   }
 
   /** Returns a session, or null if there is none. */

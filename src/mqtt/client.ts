@@ -10,9 +10,7 @@ import type {
   PublishResponse,
 } from '../rpc/generated/mqtt.ts'
 import type { BroadcastResult, ServiceClient, ServiceHost, Stub, UnreachableNode } from '../rpc/index.ts'
-import type { LegacyControl } from '../rpc/legacy-control.ts'
 import { fromClient, fromSample, toSubscribeRequest } from './conversions.ts'
-import { legacyMqttAdapter } from './legacy.ts'
 import type { OpenPage, OpenSession, RedirectTarget } from './lifecycle/open-sessions.ts'
 import { type BatchPublishResult, fromMessageJson, type MessageInput, publishJsonBatch } from './message-json.ts'
 import type { Busy } from './metrics/top-clients.ts'
@@ -48,12 +46,11 @@ export class MqttServiceClient {
 
   /**
    * Creates a client that calls the `Mqtt` gRPC service on the cluster's nodes.
-   * @param control The fallback for nodes of an older release, which take JSON requests instead of gRPC.
    * @param isEvicted Whether this node is slow, and must leave publishes to another.
    */
-  constructor(host: ServiceHost, control: Pick<LegacyControl, 'request'>, isEvicted: () => boolean = () => false) {
+  constructor(host: ServiceHost, isEvicted: () => boolean = () => false) {
     this.#isEvicted = isEvicted
-    this.#client = host.client(MQTT_SERVICE, legacyMqttAdapter(control))
+    this.#client = host.client(MQTT_SERVICE)
   }
 
   /**

@@ -3,7 +3,6 @@ export { ClientRegistryDriver, type ClientRegistryDriverOptions } from './client
 export type { MqttOptions, MqttParts } from './contract.ts'
 export { Forwarder, type ForwarderOptions } from './forward/forwarder.ts'
 export { MqttServer } from './front-end.ts'
-export { serveLegacyMqtt } from './legacy.ts'
 export { byScore, clientMatcher, type Ranked, Ranking } from './lifecycle/client-search.ts'
 export type { OpenPage, OpenSession, OpenSessions, RedirectTarget, TenantPage } from './lifecycle/open-sessions.ts'
 export type { DrainOrder, RedirectControl, Redirector, RedirectRequest } from './lifecycle/redirector.ts'

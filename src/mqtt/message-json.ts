@@ -1,6 +1,5 @@
 /**
- * Converts messages and publish results between their gRPC form and their JSON form. The JSON form is used by the HTTP
- * API and by nodes of older releases.
+ * Converts messages and publish results between their gRPC form and their JSON form. The HTTP API uses the JSON form.
  */
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../base/bytes/binary.ts'
@@ -49,19 +48,6 @@ export function fromMessageJson(given: MessageInput): Message {
       [values].flat().map((value) => ({ name, value })),
     ),
     clientId: given.clientId ?? '',
-  }
-}
-
-export function toMessageJson(message: Message): MessageInput {
-  const { topic, qos, retain, expirySeconds, clientId } = message
-  return {
-    topic,
-    payloadBase64: asBuffer(message.payload).toString('base64'),
-    qos: qos as QoS,
-    retain,
-    ...(expirySeconds === null ? {} : { expirySeconds }),
-    ...showMessageProperties(message),
-    ...(clientId === '' ? {} : { clientId }),
   }
 }
 

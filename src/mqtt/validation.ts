@@ -14,16 +14,12 @@ const SUBSCRIPTION_ID_MAX = 268_435_455
 const REFERENCE_LENGTH_MAX = 256
 
 export function checkTenant(tenant: string): TenantId {
-  if (typeof tenant === 'string' && isTenantName(tenant)) return tenant as TenantId
+  if (isTenantName(tenant)) return tenant as TenantId
   throw invalidField('tenant', '1 to 64 letters, digits and _ . : @ -')
 }
 
-/**
- * Checks the length of a string field. The type is checked too, because older nodes send JSON requests, which bypass
- * protobuf decoding.
- */
 export function checkString(name: string, value: string): string {
-  if (typeof value === 'string' && Buffer.byteLength(value) <= FIELD_BYTES_MAX) return value
+  if (Buffer.byteLength(value) <= FIELD_BYTES_MAX) return value
   throw invalidField(name, 'a string of at most 65,535 bytes')
 }
 

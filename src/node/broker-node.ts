@@ -8,7 +8,6 @@ import type { ClusterClock } from '../cluster/time/cluster-clock.ts'
 import type { Config } from '../config/index.ts'
 import { type NodeAudit, openAudit } from '../features/audit/wiring.ts'
 import { NodeClient } from '../features/cluster/node-service/client.ts'
-import { legacyNodeAdapter } from '../features/cluster/node-service/legacy.ts'
 import type { DataPlane } from '../features/data-plane.ts'
 import { hasStoredData } from '../features/has-data.ts'
 import { createDeparture, evictWhenSlow } from '../features/maintenance/wiring.ts'
@@ -143,7 +142,7 @@ export class BrokerNode implements NodeParts {
     this.log = context.log
     this.clientsLog = rateLimitedLogger(memberNameLogger(this.log, cluster.nameOf), clock)
     this.cluster = cluster
-    this.nodeClient = new NodeClient(cluster.services, legacyNodeAdapter(cluster.control))
+    this.nodeClient = new NodeClient(cluster.services)
     stops.push(() => cluster.stop(budget.msFor('links')))
 
     this.ranges = this.#openRanges()
@@ -207,7 +206,6 @@ export class BrokerNode implements NodeParts {
   }
 
   #announce({ rangeAdmin, replacement }: NodeAdmin): void {
-    this.cluster.control.serving = true
     this.cluster.announce(false)
     evictWhenSlow(this)
     rangeAdmin.decommissioner.start()
@@ -220,7 +218,6 @@ export class BrokerNode implements NodeParts {
     rangeAdmin.decommissioner.stop()
     replacement.stop()
     rebalance.stop()
-    cluster.control.serving = false
     cluster.rpc.stopServices()
     cluster.announce(true)
     const msMax = this.budget.msFor('leaders')

@@ -463,7 +463,6 @@ function connectMqttServers(
       meters,
       led: () => ranges.led('inbox'),
       incarnation: run,
-      isNumbered: () => ranges.isOpen('tenant-lifecycle'),
     })
   let known: ReadonlySet<string> = new Set()
   const unwatch = watchAlive((nodes) => {

@@ -31,10 +31,9 @@ export type RetainClient = Stub<RetainRpc>
 
 /**
  * Creates a gRPC client that sends requests about retained messages to any node that serves them.
- * @param standIn handles a request locally if the chosen node runs an older release without this service
  * @param isEvicted whether this node is slow, and must leave new messages to another
  */
-export function createRetainClient(host: ServiceHost, standIn: RetainRpc, isEvicted: () => boolean): RetainClient {
-  const { any, remote } = host.client(RETAIN_SERVICE, () => standIn)
+export function createRetainClient(host: ServiceHost, isEvicted: () => boolean): RetainClient {
+  const { any, remote } = host.client(RETAIN_SERVICE)
   return { ...any, set: (request, options) => (isEvicted() ? remote : any).set(request, options) }
 }

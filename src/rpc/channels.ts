@@ -42,7 +42,7 @@ export const CHANNEL = {
    * Also carries QoS 0 messages for persistent sessions.
    */
   inboxWatch: 14,
-  /** Carries administrative requests to and from nodes that predate the gRPC services. */
+  /** Unused channel number, reserved because earlier releases listen on it. */
   control: 13,
   /** Carries each tenant's quota usage on the sending node. */
   quotas: 15,

@@ -21,10 +21,7 @@ export function protectionsOf({ secrets, tls, encryption }: ProtectionSettings):
   return encryption === 'mixed' ? ['certificate', ...weaker] : ['certificate']
 }
 
-/**
- * Returns the strongest protection that both nodes accept, or null if there is none.
- * @param announced null for a release before 0.5.0, which uses `rpc.tls` if the cluster requires it, and otherwise no TLS
- */
-export function commonProtection(own: readonly Protection[], announced: readonly string[] | null): Protection | null {
-  return (announced === null ? own.at(-1) : own.find((protection) => announced.includes(protection))) ?? null
+/** Returns the strongest protection that both nodes accept, or null if there is none. */
+export function commonProtection(own: readonly Protection[], announced: readonly string[]): Protection | null {
+  return own.find((protection) => announced.includes(protection)) ?? null
 }

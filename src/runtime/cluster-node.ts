@@ -32,7 +32,6 @@ import { CallerMemory } from '../rpc/access/caller-memory.ts'
 import type { ClusterSummary, EncryptionStatus } from '../rpc/generated/node.ts'
 import type { ProbeResult } from '../rpc/grpc/probe.ts'
 import { describeClockSkew, describeRefusedClock, type Peers } from '../rpc/index.ts'
-import { LegacyControl } from '../rpc/legacy-control.ts'
 import { type RoleFilter, watchAlive } from '../rpc/live-members.ts'
 import { OverlayRegistry } from '../rpc/registry/overlay-registry.ts'
 import { EVERY_NODE } from '../rpc/services/client.ts'
@@ -70,13 +69,8 @@ export class ClusterNode {
   readonly members = (): readonly Member[] => this.memberList.list().members
   readonly nameOf = (id: string): string | null => this.memberList.nameOf(id)
   readonly names = new NodeNames(() => this.memberList.withWorkers(), this.nameOf)
-  /**
-   * The client for the gRPC service `Node` of any cluster member. For a member of an older release without gRPC, it
-   * uses the legacy control channel instead.
-   */
   readonly memberList: MemberDirectory
   readonly registry: OverlayRegistry
-  readonly control: LegacyControl
   /** Serves this node's gRPC services and creates clients for those of the cluster. */
   readonly services: ServiceHub
   readonly underlay: Gossip
@@ -111,7 +105,6 @@ export class ClusterNode {
     this.callerMemory = parts.memory
     this.peers = rpc.peers
     this.#setup = setup
-    this.control = new LegacyControl(rpc.peers)
     this.#stopPeerSync = [syncPeersWithMembership(underlay, rpc.peers), disconnectLostMembers(underlay, rpc)]
     this.overlay = new Overlay({ underlay, clock, random })
     this.registry = new OverlayRegistry(this.overlay, underlay)

@@ -9,6 +9,7 @@ import {
   parentOf,
   rpcAddressOf,
 } from '../cluster/member-metadata.ts'
+import { isTooOld } from '../cluster/oldest-peer.ts'
 import type { MemberRecord, UnderlayPort } from '../cluster/underlay/index.ts'
 import { normalIp, parseEndpoint } from '../cluster/underlay/shell/addresses.ts'
 import type { NodeId } from '../domain/ids.ts'
@@ -19,8 +20,8 @@ type Gossip = Pick<UnderlayPort, 'self' | 'member' | 'members'>
 
 const NAMES_SHOWN_MAX = 10
 
-/** Returns the protections that a peer announces: null for an older release, and none if gossip does not know it. */
-export function announcedBy(gossip: Gossip, node: NodeId): readonly string[] | null {
+/** Returns the protections that a peer announces, or none if gossip does not know it. */
+export function announcedBy(gossip: Gossip, node: NodeId): readonly string[] {
   const member = gossip.member(node)
   return member === null ? [] : announcedProtections(member)
 }
@@ -45,13 +46,14 @@ export function encryptionStatus(gossip: Gossip, own: readonly Protection[], has
   const affected = new Map<string, string[]>()
   for (const peer of liveMembers(gossip)) {
     if (parentOf(peer) !== undefined || isSameNode(peer, gossip.self)) continue
-    const { name } = identityOf(peer)
+    const { name, version } = identityOf(peer)
+    if (isTooOld(version)) continue
     const protection = shownProtection(own, peer)
     links.push({ name, protection })
     if (protection !== 'plain' && protection !== 'incompatible') continue
     const problem =
       protection === 'plain'
-        ? `are not encrypted: ${remedyForPlain(own, peer, hasSecret)}`
+        ? `are not encrypted: ${remedyForPlain(own, hasSecret)}`
         : 'cannot connect, because only one side has rpc.tls: set it on all nodes, with rpc.encryption: mixed until then'
     affected.set(problem, [...(affected.get(problem) ?? []), name])
   }
@@ -71,8 +73,8 @@ function shownProtection(own: readonly Protection[], peer: MemberRecord): Protec
   return protection !== 'certificate' && isLoopback(normalIp(host)) ? 'local' : protection
 }
 
-function remedyForPlain(own: readonly Protection[], peer: MemberRecord, hasSecret: boolean): string {
+function remedyForPlain(own: readonly Protection[], hasSecret: boolean): string {
   if (!hasSecret) return 'set cluster.secret or rpc.tls on all nodes'
   if (!own.includes('secret')) return 'rpc.encryption is off on this node'
-  return announcedProtections(peer) === null ? 'upgrade to 0.5.0 or later there' : 'rpc.encryption is off there'
+  return 'rpc.encryption is off there'
 }

@@ -146,7 +146,7 @@ export class TimelineKeeper {
     }
 
     // A node that decides for itself waits only for the other wall clocks. It must not wait for an established rank,
-    // which a meta leader of a release without cluster time never provides.
+    // which needs a quorum.
     this.#setSettled(isLocal ? !isEstablished || civil.outageMs === 0 : isCurrent)
     return { periodMs: civil.settling === null ? CHECK_MS : UNSETTLED_CHECK_MS }
   }

@@ -45,7 +45,7 @@ export function collectNodeStats({ traffic, stored, events }: NodeStatsSources, 
   }
 }
 
-const NAMES = Object.keys({
+export const ZERO_STATS: NodeStats = {
   uptimeSeconds: 0,
   connections: 0,
   connects: 0,
@@ -63,14 +63,8 @@ const NAMES = Object.keys({
   messageBytesReceived: 0,
   messageBytesSent: 0,
   dropped: 0,
-} satisfies NodeStats) as (keyof NodeStats)[]
-
-/** Parses the statistics of another node. Fields that an older version does not send count as 0. */
-export function parseNodeStats(response: object): NodeStats {
-  const given = response as Readonly<Record<string, unknown>>
-  const value = (name: string) => (Number.isFinite(given[name]) ? (given[name] as number) : 0)
-  return Object.fromEntries(NAMES.map((name) => [name, value(name)])) as unknown as NodeStats
 }
+const NAMES = Object.keys(ZERO_STATS) as (keyof NodeStats)[]
 
 /** Sums the statistics of all nodes. The cluster's uptime is that of its longest-running node. */
 export function sumOf(nodes: readonly NodeStats[]): NodeStats {

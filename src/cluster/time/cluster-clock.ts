@@ -192,17 +192,6 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * Advances the cluster-wide clock to at least `wallMs`, the wall clock time of a node that runs an older release.
-   * Such a node uses its wall clock for all timing, so the cluster-wide clock must not lag behind it.
-   */
-  observeWall(wallMs: number): void {
-    this.countSuspend()
-    const timeMs = Math.min(wallMs, WALL_MS_MAX)
-    if (this.#rank === 0) this.#set(1, Math.max(timeMs, this.#floorMs))
-    else if (timeMs > this.now()) this.#set(this.#rank, timeMs)
-  }
-
-  /**
    * Records the timestamp of a Raft log entry that was applied on this node, so that the cluster-wide clock never falls
    * behind it.
    */

@@ -1,4 +1,4 @@
-import { groupQosProblem, MQTT_SERVICE, MqttServiceServer, serveLegacyMqtt } from '../../mqtt/index.ts'
+import { groupQosProblem, MQTT_SERVICE, MqttServiceServer } from '../../mqtt/index.ts'
 import type { ServingParts } from '../node-parts.ts'
 import { clientRoutes } from './routes.ts'
 import { SessionSearch } from './search.ts'
@@ -46,5 +46,4 @@ function serveMqtt(
     clock,
   })
   cluster.services.serve(MQTT_SERVICE, server)
-  serveLegacyMqtt(cluster.control, cluster.services.client(MQTT_SERVICE).on(cluster.underlay.self.id))
 }

@@ -12,7 +12,6 @@ import type { MqttServiceClient } from '../../mqtt/index.ts'
 import type { DistRpc, MatchedGroup, MatchedNode, MatchedSession } from '../../rpc/generated/dist.ts'
 import type { ListLocalSubscribersRequest, ListLocalSubscribersResponse } from '../../rpc/generated/mqtt.ts'
 import type { Stub, UnreachableNode } from '../../rpc/index.ts'
-import type { LegacyControl } from '../../rpc/legacy-control.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
 import { findNearMisses, type NearMisses } from './near-misses.ts'
 import type { EXPLANATION } from './schemas.ts'
@@ -21,7 +20,6 @@ import type { TopicPath } from './topic-path.ts'
 export interface ExplainOptions {
   /** The name of this node. */
   node: string
-  control: LegacyControl
   mqtt: Pick<MqttServiceClient, 'subscribers'>
   names: NodeNames
   settings: Pick<SettingsSource, 'of'>
@@ -75,9 +73,6 @@ export class Explain {
 
   constructor(options: ExplainOptions) {
     this.#options = options
-    // During a rolling upgrade, nodes of an older release still forward `flockmq explain` requests on this channel
-    // instead of by gRPC.
-    options.control.handle('explain', ({ tenant, topic }) => this.topic(tenant as TenantId, String(topic)))
   }
 
   /** @param otherTenants whether the caller may see the subscribers of other tenants */

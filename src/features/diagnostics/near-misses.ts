@@ -21,7 +21,7 @@ interface Clients {
 const CLIENTS_MAX = 3
 
 export async function findNearMisses({ dist, mqtt }: Clients, request: FindNearMissesRequest): Promise<NearMisses> {
-  // A node of an older release lacks the method, which must not fail the rest of the explanation.
+  // A node that does not respond must not fail the rest of the explanation.
   const response = await dist.findNearMisses(request).catch((error) => {
     if (error instanceof BrokerError) return { nearMisses: [], complete: false }
     throw error

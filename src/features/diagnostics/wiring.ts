@@ -6,7 +6,6 @@ import { Explain } from './explain.ts'
 import { LocalTraces } from './local-traces.ts'
 import { diagnosticRoutes } from './routes.ts'
 import { DIAGNOSTICS_SERVICE, type DiagnosticsClient, diagnosticsClient } from './service/client.ts'
-import { serveLegacyDiagnostics } from './service/legacy.ts'
 import { DiagnosticsServer } from './service/server.ts'
 import { TopClients } from './top.ts'
 import { topicPath } from './topic-path.ts'
@@ -18,7 +17,6 @@ export function wireDiagnostics(parts: ServingParts) {
   const explain = new Explain({
     node: parts.config.node.name,
     path: (tenant, topic) => topicPath({ topics: router.topics, forecast }, tenant, topic),
-    control: cluster.control,
     mqtt,
     names: cluster.names,
     inbox: {
@@ -60,7 +58,6 @@ export function startDiagnostics({ cluster, mqtt, dataPlane, plugins, clock }: N
       settings,
     }),
   )
-  const client = diagnosticsClient(cluster.services, cluster.control)
-  serveLegacyDiagnostics(cluster.control, client.on(self))
+  const client = diagnosticsClient(cluster.services)
   return client
 }

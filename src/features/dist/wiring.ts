@@ -1,5 +1,5 @@
 import { hasMatchingRole } from '../../cluster/roles.ts'
-import { createDistClient, DIST_SERVICE, type DistClient, DistServer, legacyDist } from '../../dist/index.ts'
+import { createDistClient, DIST_SERVICE, type DistClient, DistServer } from '../../dist/index.ts'
 import type { NodeParts } from '../node-parts.ts'
 
 /**
@@ -8,10 +8,7 @@ import type { NodeParts } from '../node-parts.ts'
  */
 export function startDist({ config, cluster, dataPlane }: NodeParts): DistClient {
   const { roles } = config.node
-  const { members, names } = cluster
-  const idOf = (name: string) =>
-    members().find(({ id, state }) => state !== 'left' && names.of(id) === name)?.id ?? name
-  const client = createDistClient(cluster.services, legacyDist(cluster.control, idOf))
+  const client = createDistClient(cluster.services)
   const hasTable = hasMatchingRole(roles)
   if (hasTable || roles.includes('dist')) {
     const forwardTo = hasTable ? null : client.remote

@@ -1,9 +1,10 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Member } from '../../cluster/member-list.ts'
+import { isTooOld } from '../../cluster/oldest-peer.ts'
 import * as rpc from '../../rpc/generated/doctor.ts'
 import type { ServiceClient, ServiceDefinition } from '../../rpc/index.ts'
-import { LegacyNodeError } from '../../rpc/services/transport.ts'
+import { UnreachableError } from '../../rpc/services/transport.ts'
 import { type Bundle, type BundlePart, bundleOf, encodePart, partBytesMax } from './bundle.ts'
 import { diagnose } from './diagnose.ts'
 import { overflowNotices, type QueueFacts } from './queues.ts'
@@ -115,7 +116,7 @@ export class Doctor implements rpc.DoctorRpc {
       return { ...node, clockAheadMs, facts }
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
-      const isOlder = error instanceof LegacyNodeError || error.message.includes('is not served here')
+      const isOlder = !(error instanceof UnreachableError) && isTooOld(node.version)
       return { ...node, state: stopped ? 'stopped' : isOlder ? 'older-release' : 'unreachable', error: error.message }
     }
   }

@@ -63,7 +63,7 @@ export function startDoctor(parts: NodeParts & { space: NodeSpace }, sources: So
     return { hosts: hostsOf(config), certificates, resources: await resourcesOf(config, used) }
   }
   const alerts = openAlerts(parts, sources.metrics)
-  const history = new EventHistory(diagnosticsClient(cluster.services, cluster.control))
+  const history = new EventHistory(diagnosticsClient(cluster.services))
   const doctor = new Doctor({
     doctors: cluster.services.client(DOCTOR_SERVICE),
     members: cluster.members,

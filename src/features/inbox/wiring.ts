@@ -1,4 +1,4 @@
-import { INBOX_SERVICE, InboxClient, InboxServer, legacyInbox, serveLegacyInbox } from '../../inbox/index.ts'
+import { INBOX_SERVICE, InboxClient, InboxServer } from '../../inbox/index.ts'
 import { StoredSubscriptions } from '../../mqtt/index.ts'
 import { toStoredMessage } from '../messages/proto.ts'
 import type { NodeParts } from '../node-parts.ts'
@@ -18,15 +18,13 @@ export function startInbox({ config, cluster, dataPlane, plugins, clock }: NodeP
     quotas: table.quotas,
     memory: table.memory,
   })
-  const legacy = legacyInbox(cluster.control, () => server)
-  const server: InboxServer = new InboxServer({
+  const server = new InboxServer({
     inbox,
     editor,
-    quotaEnforcers: roles.includes('mqtt') ? null : cluster.services.client({ ...INBOX_SERVICE, role: 'mqtt' }, legacy),
+    quotaEnforcers: roles.includes('mqtt') ? null : cluster.services.client({ ...INBOX_SERVICE, role: 'mqtt' }),
     present: (message) => toStoredMessage(message, clock, true),
     clock,
   })
   if (roles.includes('inbox') || roles.includes('mqtt')) cluster.services.serve(INBOX_SERVICE, server)
-  serveLegacyInbox(cluster.control, editor)
-  return new InboxClient(cluster.services, server)
+  return new InboxClient(cluster.services)
 }

@@ -20,6 +20,6 @@ export function wireRetained({ config, cluster, ranges, dataPlane, plugins, publ
   // Serve the retained message RPCs on every node that accepts MQTT clients, even if it has no `retain` role. Such a
   // node tracks the tenants' cluster-wide quotas, so the messages written through it count towards them.
   if (roles.includes('mqtt') || roles.includes('retain')) cluster.services.serve(RETAIN_SERVICE, server)
-  const admin = new RetainedAdmin(createRetainClient(cluster.services, server, () => ranges.isEvicted()))
+  const admin = new RetainedAdmin(createRetainClient(cluster.services, () => ranges.isEvicted()))
   return retainedRoutes(admin, messageBodyBytes(config.mqtt.limits.packetBytesMax))
 }

@@ -41,15 +41,7 @@ export interface QuotaExchangeOptions extends Omit<QuotaExchange, 'send'> {
  * Sets up the exchange of each tenant's quota usage between nodes. This node sends its usage to all nodes that serve
  * MQTT clients, and receives that of the other nodes.
  */
-export function joinQuotas({
-  quotas,
-  peers,
-  stored,
-  meters,
-  led,
-  incarnation,
-  isNumbered,
-}: QuotaExchangeOptions): void {
+export function joinQuotas({ quotas, peers, stored, meters, led, incarnation }: QuotaExchangeOptions): void {
   peers.handleMessages(QUOTAS, {
     received: (from, bytes) => {
       const message = decodeUsageMessage(bytes)
@@ -61,7 +53,7 @@ export function joinQuotas({
   stored.watch((isUrgent) => (isUrgent ? quotas.recountSoon() : quotas.tickSoon()))
   for (const meter of meters) meter.watch((tenant) => quotas.storedChanged(tenant))
   quotas.connect(
-    { send, incarnation, isNumbered },
+    { send, incarnation },
     {
       changes: () => [...stored.changes(led().map(({ id }) => id)), ...meters.flatMap((meter) => [...meter.changes()])],
       of: (tenant: TenantId) => {

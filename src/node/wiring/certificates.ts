@@ -19,11 +19,10 @@ export async function startCertificates(
   connectors: Pick<NodeConnectors, 'outgoingTls'>,
 ): Promise<CertificateMonitor | null> {
   if (worker !== undefined) return null
-  const { services, members, peers } = cluster
+  const { services, members } = cluster
   const reloaders = certificatesInUse?.reloaders ?? new Map<string, CertificateReloader>()
   const wall = wallClock(clock)
   const holders = new CertificateHolders(cluster.overlay.keys, clock)
-  const { clocks } = peers
   const witnesses = new ClockWitnesses({
     keys: cluster.overlay.keys,
     members,
@@ -31,8 +30,6 @@ export async function startCertificates(
     awaitsMembers: () =>
       [...cluster.memberList.registry.ids()].length === 0 &&
       readAddresses(dataPath).some(({ name, isRemoved }) => !isRemoved && !/\/\d+$/.test(name)),
-    measuredAheadMs: (node) =>
-      clocks.skewed.get(node) ?? clocks.apart.get(node) ?? (clocks.wallOffsetOf(node) === null ? null : 0),
     wall,
   })
   const signer = new CertificateSigner({

@@ -9,10 +9,10 @@ import { grpc } from './library.ts'
 export interface DialerOptions extends ProtectionSettings {
   tls: TlsOptions | null
   /**
-   * Returns the protections that a peer announces in gossip: null if its release announces none, and an empty list if
-   * the peer is unknown. Default: every peer is unknown, and is dialled with this node's strongest protection.
+   * Returns the protections that a peer announces in gossip, or an empty list if the peer is unknown.
+   * Default: every peer is unknown, and is dialled with this node's strongest protection.
    */
-  announcedBy?: (node: NodeId) => readonly string[] | null
+  announcedBy?: (node: NodeId) => readonly string[]
   /** Whether a connection stays on this host, so that the cluster secret need not encrypt it. Default: none does. */
   isLocal?: (node: NodeId, socket: Socket) => boolean
 }
@@ -63,8 +63,8 @@ export class Dialer {
   }
 
   /**
-   * Closes the connections to `node` that no longer match its announcement. A link can reconnect to an upgraded peer
-   * before gossip reports the upgrade, and would otherwise stay plain.
+   * Closes the connections to `node` that no longer match its announcement. A link can reconnect to a restarted peer
+   * before gossip reports its new settings, and would otherwise stay plain.
    */
   closeOutdated(node: NodeId): void {
     for (const [socket, dialled] of this.#open) {

@@ -15,7 +15,7 @@ export interface ProbeOptions extends ProtectionSettings {
   cluster: string
   tls: TlsOptions | null
   /** The member that gossip lists at this address, and the protections that it announces. */
-  member?: { id: NodeId; announced: readonly string[] | null } | undefined
+  member?: { id: NodeId; announced: readonly string[] } | undefined
   /** The time limit of the whole probe. Default: 2 s. */
   timeoutMs?: number | undefined
 }

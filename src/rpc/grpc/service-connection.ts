@@ -2,7 +2,7 @@ import type { Socket } from 'node:net'
 import type { ChannelOptions, Client, Metadata, StatusObject } from '@grpc/grpc-js'
 import type { Clock } from '../../base/time/clock.ts'
 import type { Member } from '../../cluster/member-list.ts'
-import { LegacyNodeError, NotExecutedError, UnreachableError } from '../services/transport.ts'
+import { NotExecutedError, UnreachableError } from '../services/transport.ts'
 import { errorOf, isRefusal, RESPONSE_BYTES_MAX } from './call-status.ts'
 import type { Dialer } from './dialer.ts'
 import { grpc, status } from './library.ts'
@@ -78,9 +78,7 @@ export class ServiceConnection {
    */
   ready(path: string): Promise<void> {
     this.#handshake ??= this.#authenticate(path).catch((error: unknown) => {
-      // The handshake failed, so stop using this connection. But keep it if the reason is that the peer runs an older
-      // release. Later calls then get the same error immediately, without another handshake.
-      if (!(error instanceof LegacyNodeError)) this.retire()
+      this.retire()
       throw error
     })
     return this.#handshake
@@ -147,7 +145,6 @@ export class ServiceConnection {
     const [value] = result.metadata.get(trailer)
     if (value !== undefined) return String(value)
     if (isRefusal(result.metadata)) throw errorOf(result, this.node.name)
-    if (result.code === status.UNIMPLEMENTED) throw new LegacyNodeError()
     throw this.unreachable(this.closedBecause ?? `cannot connect to ${this.node.rpc} (${causeOf(result)})`)
   }
 

@@ -79,17 +79,10 @@ export class ClockSkewMonitor implements PeerClocks {
     this.#notify()
   }
 
-  #adopt(host: NodeId, { wallMs, time }: ClockVerdict['peer']): void {
-    if (this.#cluster === null) return
-    const { clock, sync } = this.#cluster
-    if (time === undefined) {
-      sync.forget(host)
-      this.#skews.delete(host)
-      if (wallMs > 0) clock.observeWall(wallMs)
-    } else {
-      sync.nodes.add(host)
-      clock.observe(time)
-    }
+  #adopt(host: NodeId, { time }: ClockVerdict['peer']): void {
+    if (this.#cluster === null || time === undefined) return
+    this.#cluster.sync.nodes.add(host)
+    this.#cluster.clock.observe(time)
   }
 
   #noteSkew(host: NodeId, aheadMs: number): void {

@@ -81,7 +81,7 @@ const READING_MS_MAX = 5_000
  * Also lets a caller wait until the other nodes have seen this node's timestamps.
  */
 export class ClockSync {
-  /** The nodes that support clock synchronization, as shown by their handshake. Earlier releases do not. */
+  /** The nodes with which a handshake has succeeded. */
   readonly nodes = new Set<NodeId>()
   /** Whether no round waits for a node. Such a node takes part only in the measured rounds. */
   isSkipped: (node: NodeId) => boolean = () => false

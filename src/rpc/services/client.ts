@@ -9,22 +9,15 @@ import type { ServiceRegistry } from '../registry/contract.ts'
 import type {
   BroadcastOptions,
   BroadcastResult,
-  LegacyAdapter,
   ServiceCallOptions,
   ServiceClient,
   ServiceDefinition,
   Stub,
 } from './contract.ts'
 import { type Invocation, invokeStream, invokeUnary, timeoutOf } from './invoke.ts'
-import { type Handler, handlerOf, type Method, methodsOf } from './method.ts'
+import { type Handler, type Method, methodsOf } from './method.ts'
 import { typesOf, withDefaults } from './schema.ts'
-import {
-  type CallLimits,
-  LegacyNodeError,
-  NotExecutedError,
-  type ServiceTransport,
-  UnreachableError,
-} from './transport.ts'
+import { type CallLimits, NotExecutedError, type ServiceTransport, UnreachableError } from './transport.ts'
 
 /** The service discovery name for services that run on every node. */
 export const EVERY_NODE = 'node'
@@ -51,19 +44,17 @@ interface Call extends CallLimits {
   request: object
 }
 
-/** Routes the calls of one service: to the local server, to another node, or to the adapter for an older node. */
+/** Routes the calls of one service: to the local server or to another node. */
 export class ClusterServiceClient<Server> implements ServiceClient<Server> {
   readonly any: Stub<Server>
   readonly remote: Stub<Server>
   readonly #role: string | null
   readonly #methods: readonly Method[]
-  readonly #legacy: LegacyAdapter<Server> | null
   readonly #parts: ClientParts
 
-  constructor(service: ServiceDefinition<Server>, legacy: LegacyAdapter<Server> | null, parts: ClientParts) {
+  constructor(service: ServiceDefinition<Server>, parts: ClientParts) {
     this.#role = service.role
     this.#methods = methodsOf(service)
-    this.#legacy = legacy
     this.#parts = parts
     this.any = this.#stub((method) =>
       parts.localHandler(method) === null ? this.#candidates(method) : [this.#member(this.self)],
@@ -177,9 +168,9 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
   async #unary(targets: (method: Method) => Member[], call: Call): Promise<object> {
     const { method, request } = call
     let failure: unknown
-    for (const { node, legacy, limits } of this.#attempts(targets(method), call, () => failure)) {
+    for (const { node, limits } of this.#attempts(targets(method), call, () => failure)) {
       try {
-        if (node.self || legacy) return await invokeUnary(this.#invocation(node, { ...call, ...limits }))
+        if (node.self) return await invokeUnary(this.#invocation(node, { ...call, ...limits }))
         if (method.endsWithNode) return await this.#whileAlive(node, { ...call, ...limits })
         return await this.#parts.transport.unary(node, method, request, limits)
       } catch (error) {
@@ -214,12 +205,11 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
     const { method, request } = call
     let failure: unknown
     let started = false
-    for (const { node, legacy, limits } of this.#attempts(targets(method), call, () => failure)) {
+    for (const { node, limits } of this.#attempts(targets(method), call, () => failure)) {
       try {
-        const responses =
-          node.self || legacy
-            ? invokeStream(this.#invocation(node, { ...call, ...limits }))
-            : this.#parts.transport.stream(node, method, request, limits)
+        const responses = node.self
+          ? invokeStream(this.#invocation(node, { ...call, ...limits }))
+          : this.#parts.transport.stream(node, method, request, limits)
         for await (const response of responses) {
           started = true
           yield response
@@ -247,25 +237,17 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
     }
     for (const node of nodes) {
       if (isTooOld(node.version)) throw new NotExecutedError(describeTooOld(node.name, node.version))
-      yield { node, legacy: false, limits: remaining() }
-      if (lastFailure() instanceof LegacyNodeError) yield { node, legacy: true, limits: remaining() }
+      yield { node, limits: remaining() }
       if (!mayFailOver(method, lastFailure())) return
     }
   }
 
-  /**
-   * Prepares an RPC whose handler runs in this process. For a call to this node, the handler is the local server. For a
-   * call to a node of an older release, it is an adapter that forwards the call in the old format.
-   */
+  /** Prepares a call to this node's own server. */
   #invocation(node: Member, call: Call): Invocation {
     const { method } = call
     const { localHandler, clock } = this.#parts
-    const handler = node.self ? localHandler(method) : handlerOf(this.#legacy?.(node.id) ?? {}, method)
-    if (handler === null) {
-      throw node.self
-        ? new NotExecutedError(`Node ${node.name} does not serve ${method.service}`)
-        : new LegacyNodeError()
-    }
+    const handler = localHandler(method)
+    if (handler === null) throw new NotExecutedError(`Node ${node.name} does not serve ${method.service}`)
     return { ...call, request: withDefaults(typesOf(method).request, call.request), handler, caller: null, clock }
   }
 }

@@ -82,12 +82,6 @@ export type Stub<Server> = {
   ) => ResultOf<Server[Method]>
 }
 
-/**
- * Nodes of older releases have no gRPC services. This adapter calls such a node by translating a service's methods into
- * the JSON requests that it understands.
- */
-export type LegacyAdapter<Server> = (node: NodeId) => Partial<Server>
-
 /** A node that did not respond to a call that was broadcast to all nodes of a service. */
 export interface UnreachableNode {
   node: string
@@ -145,5 +139,5 @@ export interface ServiceClient<Server> {
 export interface ServiceHost {
   /** Serves a service to this node, to other nodes and to operators. */
   serve<Server>(service: ServiceDefinition<Server>, server: NoInfer<Server>): void
-  client<Server>(service: ServiceDefinition<Server>, legacy?: LegacyAdapter<NoInfer<Server>>): ServiceClient<Server>
+  client<Server>(service: ServiceDefinition<Server>): ServiceClient<Server>
 }

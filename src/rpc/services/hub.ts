@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.ts'
 import { type ClientParts, ClusterServiceClient } from './client.ts'
-import type { CallFence, LegacyAdapter, ServiceClient, ServiceDefinition, ServiceHost } from './contract.ts'
+import type { CallFence, ServiceClient, ServiceDefinition, ServiceHost } from './contract.ts'
 import { type Handler, handlerOf, type Method, methodsOf } from './method.ts'
 
 export interface HubParts extends Omit<ClientParts, 'localHandler'> {
@@ -36,8 +36,8 @@ export class ServiceHub implements ServiceHost {
     }
   }
 
-  client<Server>(service: ServiceDefinition<Server>, legacy?: LegacyAdapter<NoInfer<Server>>): ServiceClient<Server> {
+  client<Server>(service: ServiceDefinition<Server>): ServiceClient<Server> {
     const localHandler = ({ path }: Method) => this.#handlers.get(path) ?? null
-    return new ClusterServiceClient(service, legacy ?? null, { ...this.#parts, localHandler })
+    return new ClusterServiceClient(service, { ...this.#parts, localHandler })
   }
 }

@@ -30,10 +30,3 @@ export class UnreachableError extends NotExecutedError {
     super(`Node ${node.name} is unreachable: ${reason}`)
   }
 }
-
-/** The called node runs a release that predates the method. */
-export class LegacyNodeError extends NotExecutedError {
-  constructor() {
-    super("Cannot handle the request: the node's version does not support the operation")
-  }
-}

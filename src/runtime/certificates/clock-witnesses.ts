@@ -17,14 +17,12 @@ export interface WitnessParts {
   members(): readonly Pick<Member, 'id' | 'state' | 'self'>[]
   /** Whether the node has peers that `members` does not list yet. */
   awaitsMembers(): boolean
-  /** How far a node's wall clock is ahead of this one's, as measured over a link. Null without a measurement. */
-  measuredAheadMs(node: NodeId): number | null
   wall: Pick<Clock, 'now'>
 }
 
 /**
  * Compares this node's wall clock with those of the other members. The hour is gossiped, because nodes whose
- * certificates for RPC have expired have no links. Nodes of 0.6.0 do not gossip it, so their measured clock counts.
+ * certificates for RPC have expired have no links.
  */
 export class ClockWitnesses {
   readonly #parts: WitnessParts
@@ -59,9 +57,9 @@ export class ClockWitnesses {
   }
 
   #aheadMs(node: NodeId): number | null {
-    const { keys, measuredAheadMs, wall } = this.#parts
+    const { keys, wall } = this.#parts
     const hour = keys.get(node, KEY)
-    return hour === null ? measuredAheadMs(node) : Number(Buffer.from(hour).toString()) * HOUR_MS - wall.now()
+    return hour === null ? null : Number(Buffer.from(hour).toString()) * HOUR_MS - wall.now()
   }
 }
 

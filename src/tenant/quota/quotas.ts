@@ -193,7 +193,6 @@ export class Quotas implements QuotaIndex, MetricSource {
       this.flush()
       this.#exchange?.send(node, { response: query, user: clientId === null ? null : this.#userOf(tenant, clientId) })
     } else if ('response' in message) this.#queries?.receive(node, message)
-    else if ('whole' in message) reports.receiveLegacy(node, message, nowMs)
     else if (!reports.receive(node, message, nowMs)) this.#exchange?.send(node, { resend: message.series })
   }
 
@@ -249,7 +248,7 @@ export class Quotas implements QuotaIndex, MetricSource {
   #sendReport(nowMs: number): void {
     const changes = this.#allocator.takeChanges()
     this.#sender?.send(changes, nowMs)
-    if (this.#joined.length === 0 || !this.#exchange?.isNumbered()) return
+    if (this.#joined.length === 0 || this.#exchange === null) return
     // The other nodes may not have noticed that this one restarted, and their next heartbeat is up to a second away.
     for (const node of this.#joined) if (!this.#allocator.reports.has(node)) this.#exchange.send(node, { resend: null })
     this.#joined = []

@@ -1,14 +1,7 @@
 import type { TenantId } from '../../domain/ids.ts'
 import { HEARTBEAT_MS } from './report-sender.ts'
 import type { TotalName } from './resources.ts'
-import {
-  type LegacyUsage,
-  type NumberedUsage,
-  PART_TENANTS,
-  type Report,
-  type ResourceUsage,
-  updateUsage,
-} from './usage-messages.ts'
+import { type NumberedUsage, type Report, type ResourceUsage, updateUsage } from './usage-messages.ts'
 
 /** A live node that has sent no usage message for this long is assumed to use an equal share of each rate. */
 const STALE_MS = 3 * HEARTBEAT_MS
@@ -50,19 +43,6 @@ export class ReceivedReports {
     this.#apply(known, report)
     if (complete) this.#complete(known)
     return known.series !== null
-  }
-
-  /** A legacy report has no end mark. It ends with a part that is not full, or else where the next report begins. */
-  receiveLegacy(node: string, { whole, report }: LegacyUsage, nowMs: number): void {
-    const known = this.#touch(node, nowMs)
-    if (known.series !== null) known.listed = null
-    known.series = null
-    if (whole) {
-      this.#complete(known)
-      known.listed = new Set()
-    }
-    const count = this.#apply(known, report)
-    if (count === 0 || count % PART_TENANTS !== 0) this.#complete(known)
   }
 
   has(node: string): boolean {
@@ -109,14 +89,11 @@ export class ReceivedReports {
     return known
   }
 
-  /** Returns the number of tenants in `report`. */
-  #apply({ tenants, listed }: NodeReport, report: Report): number {
-    const entries = Object.entries(report)
-    for (const [tenant, usage] of entries) {
+  #apply({ tenants, listed }: NodeReport, report: Report): void {
+    for (const [tenant, usage] of Object.entries(report)) {
       listed?.add(tenant)
       if (updateUsage(tenants, tenant, usage)) this.#changed(tenant as TenantId)
     }
-    return entries.length
   }
 
   #complete(known: NodeReport): void {

@@ -4,8 +4,6 @@ import { PART_TENANTS, type Report, type ResourceUsage, type UsageMessage, updat
 /** Carries usage messages to the other nodes. It keeps their order, but may lose some. */
 export interface QuotaExchange {
   readonly incarnation: number
-  /** Whether all nodes understand numbered messages. */
-  isNumbered(): boolean
   send(node: string, message: UsageMessage): void
 }
 
@@ -13,8 +11,6 @@ export interface QuotaExchange {
 export const HEARTBEAT_MS = 1_000
 /** Minimum interval between full reports to one node. */
 const RESEND_MS = 250
-/** A node of 0.5.0 forgets all other tenants at the first part of a full report, so it gets far larger parts. */
-const LEGACY_PART_TENANTS = 200 * PART_TENANTS
 
 interface Series {
   readonly id: string
@@ -27,7 +23,7 @@ interface Series {
 export class ReportSender {
   readonly #exchange: QuotaExchange
   readonly #reported = new Map<string, ResourceUsage>()
-  /** The nodes that get reports. The series is null until a node has been sent a numbered one. */
+  /** The nodes that get reports. The series is null until a node has been sent its first one. */
   #nodes = new Map<string, Series | null>()
   #seriesCount = 0
   #heartbeatAtMs = 0
@@ -53,19 +49,15 @@ export class ReportSender {
     if (this.#nodes.size === 0) return
     const isHeartbeatDue = nowMs >= this.#heartbeatAtMs
     this.#heartbeatAtMs = nextMultiple(nowMs, HEARTBEAT_MS)
-    if (this.#exchange.isNumbered())
-      this.#sendNumbered(changes.length > 0 || isHeartbeatDue ? split(changes, PART_TENANTS) : [], nowMs)
-    // An older node cannot request a full report, so it gets one in place of each heartbeat.
-    else if (isHeartbeatDue) this.#sendLegacy(split([...this.#reported], LEGACY_PART_TENANTS), true)
-    else if (changes.length > 0) this.#sendLegacy(split(changes, LEGACY_PART_TENANTS), false)
+    this.#sendSeries(changes.length > 0 || isHeartbeatDue ? split(changes) : [], nowMs)
   }
 
-  #sendNumbered(changes: readonly Report[], nowMs: number): void {
+  #sendSeries(changes: readonly Report[], nowMs: number): void {
     let full: Report[] | undefined
     for (const [node, current] of this.#nodes) {
       const begins = current === null || (current.isBroken && nowMs - current.beganMs >= RESEND_MS)
       const series = begins ? this.#beginSeries(node, nowMs) : current
-      const parts = begins ? (full ??= split([...this.#reported], PART_TENANTS)) : changes
+      const parts = begins ? (full ??= split([...this.#reported])) : changes
       for (const [index, report] of parts.entries()) {
         const complete = !begins || index === parts.length - 1
         this.#exchange.send(node, { series: series.id, sequence: series.sent++, complete, report })
@@ -79,16 +71,12 @@ export class ReportSender {
     this.#nodes.set(node, series)
     return series
   }
-
-  #sendLegacy(parts: readonly Report[], isFull: boolean): void {
-    for (const node of this.#nodes.keys()) {
-      for (const [index, report] of parts.entries()) this.#exchange.send(node, { whole: isFull && index === 0, report })
-    }
-  }
 }
 
 /** Returns at least one part. */
-function split(entries: readonly (readonly [string, ResourceUsage])[], size: number): Report[] {
-  const length = Math.max(1, Math.ceil(entries.length / size))
-  return Array.from({ length }, (_, part) => Object.fromEntries(entries.slice(part * size, (part + 1) * size)))
+function split(entries: readonly (readonly [string, ResourceUsage])[]): Report[] {
+  const length = Math.max(1, Math.ceil(entries.length / PART_TENANTS))
+  return Array.from({ length }, (_, part) =>
+    Object.fromEntries(entries.slice(part * PART_TENANTS, (part + 1) * PART_TENANTS)),
+  )
 }

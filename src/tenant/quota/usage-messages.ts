@@ -11,7 +11,7 @@ export type ResourceUsage = { readonly [resource in Resource]?: number }
 /** Usage by tenant. An empty entry withdraws what was reported for that tenant. */
 export type Report = { readonly [tenant: string]: ResourceUsage }
 
-/** A message of a series, which is one full report and all changes after it (feature gate `tenant-lifecycle`). */
+/** A message of a series, which is one full report and all changes after it. */
 export interface NumberedUsage {
   series: string
   /** Counts the messages of the series from 0. */
@@ -40,16 +40,9 @@ export interface QueryResponse {
   user: string | null
 }
 
-/** The message of releases up to 0.5.0. */
-export interface LegacyUsage {
-  /** True for the first part of a full report. Its further parts look like changes. */
-  whole: boolean
-  report: Report
-}
+export type UsageMessage = NumberedUsage | ResendRequest | UsageQuery | QueryResponse
 
-export type UsageMessage = NumberedUsage | ResendRequest | UsageQuery | QueryResponse | LegacyUsage
-
-/** Maximum tenants per message, which usually keeps it under 64 KiB. All releases split their reports at this size. */
+/** Maximum tenants per message, which usually keeps it under 64 KiB. */
 export const PART_TENANTS = 250
 
 export function encodeUsageMessage(message: UsageMessage): Uint8Array {
@@ -62,15 +55,13 @@ export function decodeUsageMessage(bytes: Uint8Array): UsageMessage | null {
     const fields = JSON.parse(Buffer.from(bytes).toString()) as NumberedUsage &
       ResendRequest &
       UsageQuery &
-      QueryResponse &
-      LegacyUsage
-    const { resend, query, tenant, clientId, response, user, whole, series, sequence, complete, report } = fields
+      QueryResponse
+    const { resend, query, tenant, clientId, response, user, series, sequence, complete, report } = fields
     if (isTextOrNull(resend)) return { resend }
     if (typeof query === 'string' && typeof tenant === 'string' && isTextOrNull(clientId))
       return { query, tenant, clientId }
     if (typeof response === 'string' && isTextOrNull(user)) return { response, user }
     if (!Object.values(report).every((usage) => Object.values(usage).every(Number.isFinite))) return null
-    if (typeof whole === 'boolean') return { whole, report }
     const isValid = typeof series === 'string' && Number.isSafeInteger(sequence) && typeof complete === 'boolean'
     return isValid ? { series, sequence, complete, report } : null
   } catch {

@@ -27,7 +27,7 @@ export class UsageQueries {
 
   /** Calls `done` with the user of `clientId` as soon as one of `nodes` names it, and otherwise with null. */
   send(nodes: readonly string[], tenant: TenantId, clientId: string | null, done: (user: string | null) => void): void {
-    if (nodes.length === 0 || this.#pending.size >= PENDING_MAX || !this.#exchange.isNumbered()) return done(null)
+    if (nodes.length === 0 || this.#pending.size >= PENDING_MAX) return done(null)
     const query = `${this.#exchange.incarnation}.${++this.#count}`
     const finish = (user: string | null): void => {
       cancel()

@@ -1,4 +1,3 @@
-/** `RELEASE_DIR` names a built checkout of the release. Without it, the release is built from the git history. */
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { connectAsync } from 'mqtt'
@@ -6,7 +5,6 @@ import { expect, onTestFinished, test } from 'vitest'
 import type { NodeId } from '../../../src/domain/ids.ts'
 import type { NodeStatus } from '../../../src/features/cluster/node-service/status.ts'
 import { probeRpc } from '../../../src/rpc/grpc/probe.ts'
-import { isInHistory, obtainRelease } from '../../compat/release.ts'
 import { runCli } from '../../modules/cli/run-cli.ts'
 import { Authority } from '../../modules/mqtt/listener/harness.ts'
 import { Fleet } from '../../support/fleet.ts'
@@ -14,14 +12,11 @@ import { Network } from '../../support/network.ts'
 import type { NodeProcess } from '../../support/node-process.ts'
 import { until, WAIT_MS_MAX } from '../../support/wait.ts'
 
-/** The last release that does not encrypt links with the secret. */
-const RELEASE = 'd8d05977'
+const OFF = 'rpc.encryption=off'
 const TOKEN = 'hush'
 const SECRET = 'a-secret-of-the-cluster'
 const reason =
-  Network.unavailableReason() ??
-  (spawnSync('tcpdump', ['--version']).status === 0 ? null : 'needs tcpdump') ??
-  (isInHistory(RELEASE) ? null : 'needs the git history')
+  Network.unavailableReason() ?? (spawnSync('tcpdump', ['--version']).status === 0 ? null : 'needs tcpdump')
 
 let round = 0
 
@@ -76,23 +71,23 @@ test.skipIf(reason !== null)(
       network.end()
       authority.remove()
     })
-    const old = obtainRelease(RELEASE, process.env.RELEASE_DIR, fleet.directory).program
     const nodes = await fleet.addPeers(3, (i) => (i === 0 ? { workers: 2 } : {}))
     const [a, b, c] = nodes as [NodeProcess, NodeProcess, NodeProcess]
     const statusOf = async (node: NodeProcess) => (await node.get('/api/v1/status')) as NodeStatus
     const linksOfA = async () =>
       (await statusOf(a)).encryption!.links.map(({ name, protection }) => `${name} ${protection}`).sort()
     /** The two other nodes must serve alone in the meantime, which needs the link between them. */
-    const restart = async (node: NodeProcess, settings: string[] = [], program?: string) => {
+    const restart = async (node: NodeProcess, settings: string[] = []) => {
       await node.stop()
       await exchange(nodes.filter((other) => other !== node))
       node.args = settings.flatMap((setting) => ['--set', setting])
-      await node.start(program)
+      await node.start()
       await fleet.waitUntilFormed()
       await fleet.ready()
       await exchange(nodes)
     }
-    await Promise.all(nodes.map((node) => node.start(old)))
+    for (const node of nodes) node.args = ['--set', OFF]
+    await fleet.startAll()
     await fleet.replicated(3)
     await fleet.ready()
 
@@ -110,13 +105,12 @@ test.skipIf(reason !== null)(
       const { hostId, name } = await statusOf(to)
       expect(await from.get(`/api/v1/members/${hostId}`)).toMatchObject({ status: { name } })
     }
-    const member = { id: (await statusOf(c)).hostId as NodeId, announced: null }
+    const member = { id: (await statusOf(c)).hostId as NodeId, announced: ['plain'] }
     const credentials = { cluster: 'flockmq', secrets: [SECRET], tls: null, timeoutMs: WAIT_MS_MAX }
     expect(await probeRpc({ address: c.rpcAddress, member, ...credentials })).toMatchObject({ outcome: 'ok' })
     expect(await probeRpc({ address: c.rpcAddress, ...credentials })).toMatchObject({ outcome: 'unverified' })
 
-    // The gates are still closed, so a node can go back.
-    await restart(b, [], old)
+    await restart(b, [OFF])
     expect(await linksOfA()).toEqual(['n2 plain', 'n3 plain'])
 
     const { cert, key } = authority.issue('node', '/CN=node')

@@ -14,7 +14,6 @@ import { fromMessageJson } from '../../../src/mqtt/message-json.ts'
 import { CallerMemory } from '../../../src/rpc/access/caller-memory.ts'
 import { holderOf } from '../../../src/rpc/access/fair-pool.ts'
 import type { CallContext } from '../../../src/rpc/index.ts'
-import type { LegacyControl } from '../../../src/rpc/legacy-control.ts'
 import { until } from '../../support/wait.ts'
 import { ManualClock } from '../plugin/helpers.ts'
 import { InProcessServices } from '../rpc/service-rig.ts'
@@ -58,7 +57,7 @@ function stalledNode(memory = new CallerMemory()) {
   )
   const server = new MqttServiceServer({ publisher } as unknown as MqttServiceParts)
   hub.serve(MQTT_SERVICE, server)
-  const routes = publishRoutes(new MqttServiceClient(hub, {} as LegacyControl), {} as LiveMessages, MIB)
+  const routes = publishRoutes(new MqttServiceClient(hub), {} as LiveMessages, MIB)
   return { storage, server, routes, clock, publishMessage }
 }
 

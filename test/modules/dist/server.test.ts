@@ -41,7 +41,7 @@ function cluster(filters: string[] = []) {
   const services = new InProcessServices(() => members)
   services.hub('mqtt').serve(DIST_SERVICE, new DistServer({ dist, node: 'mqtt', forwardTo: null }))
   const hub = services.hub('dist')
-  const client = createDistClient(hub, () => ({}))
+  const client = createDistClient(hub)
   hub.serve(DIST_SERVICE, new DistServer({ dist, node: 'dist', forwardTo: client.remote }))
   const open = (signal?: AbortSignal) => client.any.watchRoutes({ tenant }, { signal })[Symbol.asyncIterator]()
   return { watches, dist: client.any, open }

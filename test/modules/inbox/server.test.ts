@@ -1,23 +1,11 @@
 import { expect, test } from 'vitest'
 import { systemClock } from '../../../src/base/time/clock.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
-import {
-  INBOX_SERVICE,
-  InboxClient,
-  type InboxHead,
-  type InboxKey,
-  InboxServer,
-  legacyInbox,
-  serveLegacyInbox,
-} from '../../../src/inbox/index.ts'
+import { INBOX_SERVICE, InboxClient, type InboxHead, type InboxKey, InboxServer } from '../../../src/inbox/index.ts'
 import type { InboxServerParts, SubscriptionEditor } from '../../../src/inbox/server.ts'
-import { localAdminCluster } from '../features/clients/local-cluster.ts'
 import { InProcessServices } from '../rpc/service-rig.ts'
 
-test.each([
-  ['the Inbox service', true],
-  ['the control channel of an older release', false],
-])('an offline session is subscribed by a node with the mqtt role, if there is one, over %s', async (_, current) => {
+test('an offline session is subscribed by a node with the mqtt role, if there is one', async () => {
   const done: string[] = []
   const members = [
     { id: 'id-inbox', state: 'alive', roles: ['inbox'] },
@@ -25,7 +13,7 @@ test.each([
   ]
   const services = new InProcessServices(() => members as unknown as Member[])
   const head = async (key: InboxKey) => ({ ...key, incarnation: 7, connection: null, detachedAtMs: 1 }) as InboxHead
-  const [inbox, mqtt] = localAdminCluster('inbox', 'mqtt').map(({ control }, i) => {
+  const [inbox, mqtt] = members.map((_, i) => {
     const hub = services.hub(members[i]!.id)
     const editor: SubscriptionEditor = {
       subscribe: async ({ inbox: client, incarnation }, { filter }) => {
@@ -34,13 +22,11 @@ test.each([
       },
       unsubscribe: async () => true,
     }
-    const legacy = legacyInbox(control, () => server)
-    const quotaEnforcers = i === 0 ? hub.client({ ...INBOX_SERVICE, role: 'mqtt' }, legacy) : null
+    const quotaEnforcers = i === 0 ? hub.client({ ...INBOX_SERVICE, role: 'mqtt' }) : null
     const parts = { inbox: { head }, editor, quotaEnforcers, clock: systemClock }
-    const server: InboxServer = new InboxServer(parts as unknown as InboxServerParts)
-    if (i === 0 || current) hub.serve(INBOX_SERVICE, server)
-    else serveLegacyInbox(control, editor)
-    return new InboxClient(hub, server)
+    const server = new InboxServer(parts as unknown as InboxServerParts)
+    hub.serve(INBOX_SERVICE, server)
+    return new InboxClient(hub)
   })
   const session = { tenant: 't', inbox: 'c' } as InboxKey
   const to = (filter: string) => ({ filter, qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 })

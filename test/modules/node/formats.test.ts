@@ -109,7 +109,6 @@ frozen(
   'tenant usage',
   { encode: encodeUsageMessage, decode: decodeUsageMessage },
   {
-    letter: [{ whole: true, report }, '{"whole":true,"report":{"t1":{"connections":300}}}'],
     numbered: [
       { series: '2.1', sequence: 0, complete: true, report },
       '{"series":"2.1","sequence":0,"complete":true,"report":{"t1":{"connections":300}}}',

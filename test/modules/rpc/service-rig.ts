@@ -6,7 +6,7 @@ import { ServiceHub } from '../../../src/rpc/services/hub.ts'
 import { invokeStream, invokeUnary } from '../../../src/rpc/services/invoke.ts'
 import type { Handler, Method } from '../../../src/rpc/services/method.ts'
 import { typesOf, withDefaults } from '../../../src/rpc/services/schema.ts'
-import { type CallLimits, LegacyNodeError } from '../../../src/rpc/services/transport.ts'
+import { type CallLimits, NotExecutedError } from '../../../src/rpc/services/transport.ts'
 
 /** The service hubs of several nodes, connected without sockets. A node that lacks a method acts like an older release. */
 export class InProcessServices {
@@ -26,7 +26,7 @@ export class InProcessServices {
     const clock = this.#clock
     const invocation = (node: Member, method: Method, given: object, limits: CallLimits) => {
       const handler = this.#handlers.get(node.id + method.path)
-      if (handler === undefined) throw new LegacyNodeError()
+      if (handler === undefined) throw new NotExecutedError(`${method.path} is not served here`)
       return { ...limits, method, handler, request: withDefaults(typesOf(method).request, given), caller: null, clock }
     }
     return new ServiceHub({

@@ -8,7 +8,7 @@ import { announcedBy, encryptionStatus, isLocalConnection } from '../../../src/r
 const SECRET: Protection[] = ['secret', 'plain']
 
 function member(name: string, host: string, protections?: string[], parent?: NodeId): UnderlayMember {
-  const metadata = metadataOf({ name, version: '', zone: null, roles: [], rpc: '7947', protections, parent })
+  const metadata = metadataOf({ name, version: '1', zone: null, roles: [], rpc: '7947', protections, parent })
   const address = `${host}:7946` as Address
   return { id: name as NodeId, incarnation: 1, stateIncarnation: 1, generation: 1, address, metadata, state: 'alive' }
 }
@@ -21,15 +21,14 @@ const gossipOf = (...members: UnderlayMember[]) => ({
   member: (node: NodeId) => members.find(({ id }) => id === node) ?? null,
 })
 
-test.each<[Protection[], string[] | undefined, string, string, string[]]>([
+test.each<[Protection[], string[], string, string, string[]]>([
   [SECRET, SECRET, '10.0.0.2', 'secret', []],
   [SECRET, ['future', ...SECRET], '10.0.0.2', 'secret', []],
-  [SECRET, undefined, '[::1]', 'local', []],
-  [SECRET, undefined, '10.0.0.2', 'plain', ['The links to b are not encrypted: upgrade']],
+  [SECRET, ['plain'], '[::1]', 'local', []],
   [SECRET, ['plain'], '10.0.0.2', 'plain', ['off there']],
   [['plain'], SECRET, '10.0.0.2', 'plain', ['off on this node']],
   [SECRET, ['certificate'], '10.0.0.2', 'incompatible', ['only one side has rpc.tls']],
-  [['certificate'], undefined, '127.0.0.1', 'certificate', []],
+  [['certificate'], ['certificate'], '127.0.0.1', 'certificate', []],
   [['certificate', ...SECRET], ['certificate'], '10.0.0.2', 'certificate', ['remove rpc.encryption: mixed']],
 ])('a node with %j shows its link to one with %j at %s as %s', (own, announced, host, protection, warnings) => {
   expect(encryptionStatus(gossipOf(worker, member('b', host, announced)), own, true)).toEqual({
@@ -45,9 +44,9 @@ test('links with the same cause share one warning', () => {
   ])
 })
 
-test('an unknown peer is not taken for an older release', () => {
-  const old = member('b', '10.0.0.2')
-  expect([announcedBy(gossipOf(old), old.id), announcedBy(gossipOf(), old.id)]).toEqual([null, []])
+test('an unknown peer announces no protection', () => {
+  const peer = member('b', '10.0.0.2', SECRET)
+  expect([announcedBy(gossipOf(peer), peer.id), announcedBy(gossipOf(), peer.id)]).toEqual([SECRET, []])
 })
 
 test.each([

@@ -3,7 +3,7 @@ import { silentLogger } from '../../../src/base/logging.ts'
 import { HybridClock } from '../../../src/base/time/hlc.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import type { Message } from '../../../src/domain/message.ts'
-import { parseNodeStats } from '../../../src/telemetry/node-stats.ts'
+import { ZERO_STATS } from '../../../src/telemetry/node-stats.ts'
 import { SysPublisher } from '../../../src/telemetry/sys-publisher.ts'
 import { World } from '../../simulation/simulator/world.ts'
 import { collectRejections } from '../../support/rejections.ts'
@@ -19,7 +19,7 @@ function clusterOf(names: string, enabled: string) {
   for (const id of names) {
     const statistics = async (node: string) => {
       if (dead.has(node)) throw new Error('It is gone')
-      return { ...parseNodeStats({ connections: 1 }), publishes: enabled.includes(node) && !slow.has(node) }
+      return { ...ZERO_STATS, connections: 1, publishes: enabled.includes(node) && !slow.has(node) }
     }
     const members = () => {
       if (fault.error !== null) throw fault.error

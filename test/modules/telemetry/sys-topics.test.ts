@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest'
-import { type NodeStats, parseNodeStats } from '../../../src/telemetry/node-stats.ts'
+import { type NodeStats, ZERO_STATS } from '../../../src/telemetry/node-stats.ts'
 import { SysTopics } from '../../../src/telemetry/sys-topics.ts'
 
 const told = (nodes: Record<string, Partial<NodeStats>>) =>
-  new Map(Object.entries(nodes).map(([node, figures]) => [node, parseNodeStats(figures)]))
+  new Map(Object.entries(nodes).map(([node, figures]) => [node, { ...ZERO_STATS, ...figures }]))
 
 test('values are sums over the nodes, under the names that mosquitto uses', () => {
   const values = new SysTopics().update(

@@ -22,11 +22,10 @@ export interface GossipProbe {
   udp: 'ok' | 'timeout'
   /** The outcomes about the secret describe the responder: it has another one, has none, or needs one. */
   tcp: 'ok' | ExchangeFailure | (typeof SECRET_FAULTS)[keyof typeof SECRET_FAULTS]
-  /** The node that replied. Its record is sent only over TCP, and not by releases before 0.5.0. */
+  /** The node that replied. Its record is sent only over TCP. */
   responder: { id: NodeId; clusterName: string; clusterId: ClusterId | ''; record: MemberRecord | null } | null
 }
 
-/** Releases before 0.5.0 reply only to a probe that has their cluster's name and id. */
 type ProbedCluster = Pick<Header, 'clusterName' | 'clusterId'>
 
 /** Sends probes. Datagrams use the given transport, so that they meet the same firewall rules as gossip. */

@@ -3,13 +3,7 @@ import type { LogLevel } from '../../../base/logging.ts'
 import type { NodeId, TenantId } from '../../../domain/ids.ts'
 import type { RedirectRequest } from '../../../mqtt/index.ts'
 import type { NodeRpc, StoredShare } from '../../../rpc/generated/node.ts'
-import type {
-  BroadcastResult,
-  LegacyAdapter,
-  ServiceCallOptions,
-  ServiceClient,
-  ServiceHost,
-} from '../../../rpc/index.ts'
+import type { BroadcastResult, ServiceCallOptions, ServiceClient, ServiceHost } from '../../../rpc/index.ts'
 import { KNOWN_MS_MAX } from '../../../rpc/no-response.ts'
 import { UnreachableError } from '../../../rpc/services/transport.ts'
 import type { StatisticsReport } from '../../../telemetry/node-stats.ts'
@@ -41,8 +35,8 @@ const SHARES_MS_MAX = 1_000
 export class NodeClient {
   readonly #nodes: ServiceClient<NodeRpc>
 
-  constructor(services: ServiceHost, legacy?: LegacyAdapter<NodeRpc>) {
-    this.#nodes = services.client(NODE_SERVICE, legacy)
+  constructor(services: ServiceHost) {
+    this.#nodes = services.client(NODE_SERVICE)
   }
 
   get self(): NodeId {
@@ -95,8 +89,7 @@ export class NodeClient {
 }
 
 /**
- * Converts an "unreachable node" error to TIMEOUT (HTTP 504). The HTTP API has reported it that way since release 0.1,
- * and clients may depend on that.
+ * Converts an "unreachable node" error to TIMEOUT (HTTP 504). Clients of the HTTP API may depend on that.
  */
 function timeOutIfUnreachable(error: unknown): never {
   throw error instanceof UnreachableError ? new BrokerError('TIMEOUT', error.message, { cause: error }) : error

@@ -7,7 +7,6 @@ import type { NodeParts } from '../../node-parts.ts'
 import type { RangeAdmins } from '../../ranges/routes.ts'
 import { localShares } from '../../tenant/full-quotas.ts'
 import { QuotaAdmin } from '../../tenant/quota-admin.ts'
-import { serveLegacyNodes } from './legacy.ts'
 import { NodeServer, type NodeServerParts } from './server.ts'
 import { NODE_SERVICE } from './service.ts'
 import type { NodeStatus } from './status.ts'
@@ -53,6 +52,5 @@ export function serveNodeService(parts: NodeServiceParts): {
     }),
   }
   cluster.services.serve(NODE_SERVICE, new NodeServer(server))
-  serveLegacyNodes(cluster.control, server)
   return { drain, logLevels, statistics }
 }

@@ -1,7 +1,5 @@
 import { DIAGNOSTICS_PROTO, type DiagnosticsRpc } from '../../../rpc/generated/diagnostics.ts'
 import type { ServiceClient, ServiceDefinition, ServiceHost } from '../../../rpc/index.ts'
-import type { LegacyControl } from '../../../rpc/legacy-control.ts'
-import { legacyDiagnosticsAdapter } from './legacy.ts'
 
 const BETWEEN_NODES = { access: 'node', idempotent: true } as const
 
@@ -24,10 +22,6 @@ export const DIAGNOSTICS_SERVICE: ServiceDefinition<DiagnosticsRpc> = {
 
 export type DiagnosticsClient = ServiceClient<DiagnosticsRpc>
 
-/**
- * Creates a client of the diagnostics service.
- * @param control the channel used to reach nodes of older releases, which do not have this gRPC service
- */
-export function diagnosticsClient(host: ServiceHost, control: Pick<LegacyControl, 'request'>): DiagnosticsClient {
-  return host.client(DIAGNOSTICS_SERVICE, legacyDiagnosticsAdapter(control))
+export function diagnosticsClient(host: ServiceHost): DiagnosticsClient {
+  return host.client(DIAGNOSTICS_SERVICE)
 }

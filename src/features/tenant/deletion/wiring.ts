@@ -63,7 +63,7 @@ export function startTenantDeletion(parts: NodeParts): TenantDeletion {
     ...outsideSources(parts, tenant),
   ]
   const states = new StateAdmin(meta, civilClock(clock), log)
-  const mqtt = new MqttServiceClient(cluster.services, cluster.control, () => ranges.isEvicted())
+  const mqtt = new MqttServiceClient(cluster.services, () => ranges.isEvicted())
   const clients = { count: async (tenant: TenantId) => ({ connections: await countConnections(mqtt, tenant) }) }
   const admin = new DeletionAdmin({
     meta,

@@ -18,7 +18,7 @@ export interface WallComparison {
 /** One node's readings of its wall clock and of the cluster-wide clock, as exchanged in the RPC handshake. */
 export interface ClockReading {
   wallMs: number
-  /** The node's reading of the cluster-wide clock. Absent if the node runs an earlier release without that clock. */
+  /** The node's reading of the cluster-wide clock. Absent if its links were opened without one. */
   time?: ClockSample | undefined
 }
 
@@ -28,8 +28,8 @@ export interface ClockVerdict extends WallComparison {
 }
 
 /**
- * Compares a peer's wall clock with this node's. Both times are in ms since 1970. Older releases send 0 instead of a
- * time, and the clocks are then assumed to agree.
+ * Compares a peer's wall clock with this node's. Both times are in ms since 1970. With 0 for either, the clocks are
+ * assumed to agree.
  * @param peerMs the peer's time, which it read at an unknown point during the round trip that has just ended
  */
 export function compareClocks(peerMs: number, wallMs: number, roundTripMs: number): WallComparison {

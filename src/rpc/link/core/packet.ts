@@ -62,8 +62,7 @@ export interface ChallengePacket {
   /** The wall clock of the node that accepted the connection, in ms since 1970, or 0 if not sent. */
   wallMs: number
   /**
-   * The accepting node's reading of the clock that all nodes synchronize (the cluster time). Earlier releases do not
-   * send this field, and ignore it when they receive it.
+   * The accepting node's reading of the clock that all nodes synchronize (the cluster time).
    */
   time?: ClockSample | undefined
 }

@@ -6,8 +6,6 @@ import { protoDirectory } from '../../../../src/base/io/package-root.ts'
 import type { MemberList } from '../../../../src/cluster/member-list.ts'
 import type { RangeList } from '../../../../src/features/ranges/views.ts'
 import type { NodeRpc } from '../../../../src/rpc/generated/node.ts'
-import { CHANNEL } from '../../../../src/rpc/index.ts'
-import { LinkedPeers } from '../../../../src/rpc/peers/peers.ts'
 import { startBroker, type TestBroker } from '../../../support/broker.ts'
 import { until } from '../../../support/wait.ts'
 
@@ -17,10 +15,8 @@ const METHODS = loadSync('flockmq/node/v1/node.proto', LOAD)['flockmq.node.v1.No
 /** Two nodes in one process. All gRPC calls and API requests go to the first. */
 const nodes: TestBroker[] = []
 let grpc: Client
-let linkRequests: MockInstance<LinkedPeers['request']>
 
 beforeAll(async () => {
-  linkRequests = vi.spyOn(LinkedPeers.prototype, 'request')
   const sys = ['mqtt.sys.enabled=true', 'mqtt.sys.periodSeconds=1']
   nodes.push(await startBroker({ set: ['node.name=n1', ...sys] }))
   nodes.push(await startBroker({ set: ['node.name=n2', `cluster.seeds=${addressOf('cluster')}`, ...sys] }))
@@ -32,7 +28,6 @@ beforeAll(async () => {
 })
 
 afterAll(async () => {
-  linkRequests.mockRestore()
   grpc.close()
   for (const node of nodes.toReversed()) await node.stop()
 })
@@ -165,7 +160,7 @@ test.each<[keyof NodeRpc, object, status, string]>([
   await expect(call(method, request)).rejects.toMatchObject({ code, details: expect.stringContaining(message) })
 })
 
-test('current nodes send nothing on the control channel', async () => {
+test('the routes that call other nodes work', async () => {
   const { port } = nodes[1]!
   const properties = { sessionExpiryInterval: 60 }
   const client = await mqtt.connectAsync({ port, clientId: 'c', protocolVersion: 5, properties, reconnectPeriod: 0 })
@@ -186,9 +181,4 @@ test('current nodes send nothing on the control channel', async () => {
   await until(() => expect(nodeCounts).toContain('2'))
   for (const path of [`traces/${trace.id}`, 'sessions/c']) await http('DELETE', `${tenant}/${path}`)
   await client.endAsync(true)
-
-  // The calls include those of the tests above.
-  const channels = new Set(linkRequests.mock.calls.map(([, channel]) => channel.number))
-  expect(channels).toContain(CHANNEL.clock)
-  expect(channels).not.toContain(CHANNEL.control)
 })

@@ -1,13 +1,10 @@
-import { expect, test, vi } from 'vitest'
+import { expect, test } from 'vitest'
 import { ALL_PERMISSIONS } from '../../../../src/auth/none.ts'
-import { systemClock } from '../../../../src/base/time/clock.ts'
-import type { Member } from '../../../../src/cluster/member-list.ts'
 import {
   createDistClient,
   DIST_SERVICE,
   DistServer,
   type DistService,
-  legacyDist,
   type TopicEntry,
 } from '../../../../src/dist/index.ts'
 import { connectorInbox } from '../../../../src/domain/connector-inbox.ts'
@@ -17,15 +14,13 @@ import { Explain } from '../../../../src/features/diagnostics/explain.ts'
 import type { GroupKey, InboxClient, InboxHead, InboxKey } from '../../../../src/inbox/index.ts'
 import type { ReportedRange } from '../../../../src/kv/controller/store-reports.ts'
 import { defaultSettings } from '../../../../src/tenant/index.ts'
-import { InProcessServices } from '../../rpc/service-rig.ts'
 import { localAdminCluster, serveMqtt } from '../clients/local-cluster.ts'
 
 const acme = 'acme' as TenantId
 const bytes = (text: string) => new TextEncoder().encode(text)
 
 /**
- * Nodes of which only the first has a route table. It does not serve Dist to the second, like an older release. Inboxes
- * of clients whose id starts with `x` have no quorum.
+ * Nodes of which only the first has a route table. Inboxes of clients whose id starts with `x` have no quorum.
  */
 function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] } = {}) {
   const nodes = localAdminCluster('n1', 'n2')
@@ -61,27 +56,17 @@ function world(entry: Partial<TopicEntry>, { sure = true, clients = ['a', 'b'] }
   const withheld = (_: string, { filters, sessions }: { filters: string[]; sessions: string[] }) => {
     return { withheld: [], checked: filters.length * clients.length + sessions.length }
   }
-  for (const { control } of nodes) {
-    control.handle('subscribers', ({ filters }) => ({ subscribers: (filters as string[]).map(subscribers) }))
-  }
-  const members = () =>
-    ['n1', 'n2'].map((name) => ({ name, id: `id-${name}`, state: 'alive', roles: ['mqtt'] }) as unknown as Member)
   const explains = nodes.map((node, index) => {
-    const { control, names } = node
-    const hub = new InProcessServices(members, systemClock).hub(`id-n${index + 1}`)
-    if (index === 0) hub.serve(DIST_SERVICE, new DistServer({ dist, node: 'id-n1', forwardTo: null }))
-    const client = createDistClient(
-      hub,
-      legacyDist(control, (name) => `id-${name}`),
-    )
-    const mqtt = serveMqtt({ ...node, services: hub }, { subscribers, withheld })
+    const { services, names } = node
+    if (index === 0) services.serve(DIST_SERVICE, new DistServer({ dist, node: 'id-n1', forwardTo: null }))
+    const client = createDistClient(services)
+    const mqtt = serveMqtt(node, { subscribers, withheld })
     const auth = { offlinePermissions: () => ALL_PERMISSIONS }
     return new Explain({
       node: `n${index + 1}`,
       path: (_, topic) => ({ notes: [], effects: [], destinations: [{ topic, conditional: false }] }),
       auth,
       settings: { of: defaultSettings },
-      control,
       mqtt,
       names,
       inbox,
@@ -134,8 +119,7 @@ test('lists clients, sessions, groups and plugins, each with its filter and queu
   )
   const explanation = await explains[0]!.topic(acme, 'a/b')
   expect(explanation).toMatchObject({ topic: 'a/b', node: 'n1', complete: true, more: 0, silent: [] })
-  // Each node takes the other for an older release, which checks no permissions and finds no near misses.
-  expect(await explains[1]!.topic(acme, 'a/b')).toEqual({ ...explanation, unchecked: 2, nearMissesComplete: false })
+  expect(await explains[1]!.topic(acme, 'a/b')).toEqual(explanation)
   expect(formatExplanation(explanation)).toBe(
     [
       'FILTER  RECEIVER                         WHERE           QUEUED    BYTES  RANGE    LEADER',
@@ -147,7 +131,7 @@ test('lists clients, sessions, groups and plugins, each with its filter and queu
       'a/b     x1                               offline              -        -  inbox-2  n2',
       'a/b     shared group g                   n1 (2), stored       7     70 B  inbox-1  n1',
       'a/b     plugin kafka: r                  -                    -        -  -        -',
-      'The permissions of 7 of these clients could not be checked.',
+      'The permissions of 1 of these clients could not be checked.',
       '',
     ].join('\n'),
   )
@@ -166,11 +150,10 @@ test('a leaderless queue and an unresponsive node do not prevent the rest of the
     nodes: [{ node: 'id-n2', filters: ['a'] }],
     groups: [{ group: 'g', filter: 'a', ordered: false, members }] as unknown as TopicEntry['groups'],
   })
-  const [outer, inner] = [vi.spyOn(nodes[1]!.control, 'request'), vi.spyOn(nodes[0]!.control, 'request')]
-  const { receivers } = await explains[1]!.topic('other' as TenantId, 'a')
+  nodes[1]!.up = false
+  const { receivers, silent } = await explains[0]!.topic('other' as TenantId, 'a')
+  expect(silent).toMatchObject([{ node: 'n2' }])
   expect(receivers[1]).toMatchObject({ kind: 'group', queuedMessages: null })
-  // The forwarded request's timeout is longer than those of the requests that it causes.
-  expect(outer.mock.calls[0]![2]).toBeGreaterThan(inner.mock.calls[0]![2]!)
 })
 
 test('incomplete results are flagged', async () => {

@@ -6,7 +6,6 @@ import { EventBus } from '../../../../src/events/event-bus.ts'
 import { LocalTraces } from '../../../../src/features/diagnostics/local-traces.ts'
 import { diagnosticRoutes } from '../../../../src/features/diagnostics/routes.ts'
 import { DIAGNOSTICS_SERVICE, diagnosticsClient } from '../../../../src/features/diagnostics/service/client.ts'
-import { serveLegacyDiagnostics } from '../../../../src/features/diagnostics/service/legacy.ts'
 import { type DiagnosticsParts, DiagnosticsServer } from '../../../../src/features/diagnostics/service/server.ts'
 import { Trace, type TraceFilter } from '../../../../src/features/diagnostics/trace.ts'
 import { Traces } from '../../../../src/features/diagnostics/traces.ts'
@@ -74,10 +73,9 @@ function world(...names: string[]) {
   const nodes = localAdminCluster(...names).map((node) => {
     const events = new EventBus({ clock, logger: silentLogger })
     const sessions = { at: () => ['here'] } as unknown as OpenSessions
-    const nodes = diagnosticsClient(node.services, node.control)
+    const nodes = diagnosticsClient(node.services)
     const parts = { self: nodes.self, traces: new LocalTraces({ sessions, events, clock }) } as DiagnosticsParts
     node.services.serve(DIAGNOSTICS_SERVICE, new DiagnosticsServer(parts))
-    serveLegacyDiagnostics(node.control, nodes.on(nodes.self))
     return { node, events, traces: new Traces({ nodes, clock, random }) }
   })
   const publish = async (index: number, client: string, topic: string) => {
@@ -272,42 +270,5 @@ describe('cluster-wide traces', () => {
     for (const after of ['x', 'bnVsbA', 'eyJhIjoieCJ9']) {
       await expect(traces.read(acme, id, { after, limit: 9 })).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' })
     }
-  })
-})
-
-describe('traces with a node of release a8d99db', () => {
-  const info = { id: 't1', until: '2100-01-01T00:00:00.000Z', ...noFilter, client: 'a' }
-  const detail = { topic: '', qos: 0, retain: false }
-  const recorded = { type: 'publish.acknowledged', clientId: 'a', reasonCode: 16, detail }
-
-  test('its JSON requests are served', async () => {
-    const [{ node, events }] = world('n1').nodes as [ReturnType<typeof world>['nodes'][0]]
-    const send = (ask: string, fields: object) =>
-      node.control.request('id-n1' as NodeId, { ask, tenant: acme, ...fields })
-    expect(await send('trace-begin', { info })).toEqual({ began: true })
-    events.report('publish.acknowledged', acme, 'a', 16, detail)
-    expect(await send('trace-read', { id: 't1', after: {}, limit: 9 })).toEqual({
-      info,
-      events: [{ ...recorded, sequence: expect.any(Number), timeMs: expect.any(Number) }],
-      lost: 0,
-    })
-    expect(await send('trace-list', {})).toEqual({ traces: [info] })
-    expect(await send('trace-end', { id: 't1' })).toEqual({ ended: true })
-    await expect(send('trace-begin', { info: { ...info, until: 'soon' } })).rejects.toThrow('"info.until"')
-  })
-
-  test('its events are read with a JSON request', async () => {
-    const { clock, random } = new World({ seed: 1 })
-    const [current, old] = localAdminCluster('n1', 'n2')
-    const requests: object[] = []
-    old!.control.handle('trace-read', (request) => {
-      requests.push(request)
-      return { info, events: [{ ...recorded, sequence: 5, timeMs: 1_000 }], lost: 2 }
-    })
-    const traces = new Traces({ nodes: diagnosticsClient(current!.services, current!.control), clock, random })
-    const { events, lost, next } = await traces.read(acme, 't1', { after: '', limit: 9 })
-    expect([events, lost]).toEqual([[{ ...recorded, node: 'n2', time: '1970-01-01T00:00:01.000Z' }], 2])
-    await traces.read(acme, 't1', { after: next!, limit: 9 })
-    expect(requests[1]).toEqual({ ask: 'trace-read', tenant: acme, id: 't1', after: { 'id-n2': 5 }, limit: 9 })
   })
 })

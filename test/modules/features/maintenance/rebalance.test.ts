@@ -3,13 +3,14 @@ import { BrokerError } from '../../../../src/base/errors.ts'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import type { Member } from '../../../../src/cluster/member-list.ts'
 import type { NodeId } from '../../../../src/domain/ids.ts'
+import { NodeClient } from '../../../../src/features/cluster/node-service/client.ts'
+import type { NodeServer } from '../../../../src/features/cluster/node-service/server.ts'
 import { formatRebalance } from '../../../../src/features/maintenance/cli/rebalance.ts'
 import { Rebalance } from '../../../../src/features/maintenance/rebalance.ts'
 import type { Redirector, RedirectRequest } from '../../../../src/mqtt/index.ts'
-import type { ControlRequest } from '../../../../src/rpc/legacy-control.ts'
 import { World } from '../../../simulation/simulator/world.ts'
 import { InProcessServices } from '../../rpc/service-rig.ts'
-import { clientWithLegacy, legacyHandler, serveNode } from '../cluster/node-service-rig.ts'
+import { serveNode } from '../cluster/node-service-rig.ts'
 
 interface Node {
   rebalance: Rebalance
@@ -17,10 +18,10 @@ interface Node {
   ready: boolean
   /** The orders that the node received. */
   orders: (RedirectRequest | 'stop')[]
-  answer(question: ControlRequest): unknown
+  server: NodeServer
 }
 
-/** Nodes that call each other through the control channel, so that a test can replace their responses. Their connections are only counts. */
+/** Nodes that call each other through the Node service. Their connections are only counts. */
 function flock(
   counts: number[],
   options: { automatic?: boolean; states?: Member['state'][]; clientless?: number[] } = {},
@@ -29,18 +30,21 @@ function flock(
   const nodes = new Map<string, Node>()
   const states = options.states ?? []
   const serves = (i: number) => options.clientless?.includes(i) !== true
+  const services = new InProcessServices(() =>
+    counts.map((_, j) => memberOf(`n${j}`, states[j] ?? 'alive', false, serves(j))),
+  )
   counts.forEach((connections, i) => {
     const own = `n${i}`
     const members = () => counts.map((_, j) => memberOf(`n${j}`, states[j] ?? 'alive', i === j, serves(j)))
-    const hub = new InProcessServices(members).hub(own)
+    const hub = services.hub(own)
     const orders: Node['orders'] = []
     const node: Node = {
+      server: null!,
       connections,
       ready: true,
       orders,
-      answer: (question) => legacyHandler(node)(question),
       rebalance: new Rebalance({
-        nodes: clientWithLegacy(hub, async (to, request) => nodes.get(to)!.answer(request) as object),
+        nodes: new NodeClient(hub),
         clock: world.clock,
         log: silentLogger,
         members,
@@ -50,7 +54,7 @@ function flock(
         settings: { automatic: options.automatic ?? false, spreadPercent: 20, perSecond: 50, reference: `${own}:1883` },
       }),
     }
-    serveNode(hub, node)
+    node.server = serveNode(hub, node)
     nodes.set(own, node)
   })
   return { world, nodes: [...nodes.values()] }
@@ -103,7 +107,7 @@ test('a node without the mqtt role can coordinate, but is not counted and reject
   ])
   expect(nodes.map(({ orders }) => orders.length)).toEqual([1, 0, 0])
   const order = { count: 1, keep: 0, perSecond: 1, to: [] }
-  expect(() => nodes[2]!.answer({ ask: 'move-connections', order })).toThrow('this node serves no MQTT clients')
+  await expect(nodes[2]!.server.moveLocalConnections(order)).rejects.toThrow('this node serves no MQTT clients')
   nodes[2]!.rebalance.start()
   await world.run(60_000)
   expect(nodes.map(({ orders }) => orders.length)).toEqual([1, 0, 0])
@@ -117,11 +121,11 @@ test('showing the plan moves nothing, and a cancel stops all nodes', async () =>
   expect(nodes.map(({ orders }) => orders)).toEqual([['stop'], ['stop']])
 })
 
-function stall(node: Node, isStalled: () => boolean): void {
-  const { answer } = node
-  node.answer = (request) => {
-    if (isStalled()) throw new BrokerError('TIMEOUT', 'No response')
-    return answer(request)
+function stall({ server }: Node, isStalled: () => boolean): void {
+  for (const name of ['getLocalLoad', 'moveLocalConnections'] as const) {
+    const respond = server[name].bind(server) as (request: unknown) => Promise<never>
+    server[name] = (request?: unknown) =>
+      isStalled() ? Promise.reject(new BrokerError('TIMEOUT', 'No response')) : respond(request)
   }
 }
 
@@ -149,7 +153,7 @@ test('a cancel is not confirmed by a dead node, which may only be stalled', asyn
 test('a node that is not ready, dead or unresponsive is excluded and reported', async () => {
   const { nodes } = flock([100, 0, 0, 50], { states: ['alive', 'dead', 'alive', 'alive'] })
   nodes[2]!.ready = false
-  nodes[3]!.answer = () => {
+  nodes[3]!.server.getLocalLoad = () => {
     throw new BrokerError('TIMEOUT', 'No answer came')
   }
   const { nodes: shown } = await nodes[0]!.rebalance.begin(ANY)
@@ -178,7 +182,7 @@ test.each([
   [[]],
 ])('a node with an invalid response is excluded: %j', async (answer) => {
   const { nodes } = flock([100, 0])
-  nodes[1]!.answer = () => answer
+  nodes[1]!.server.getLocalLoad = async () => answer as never
   const { nodes: shown } = await nodes[0]!.rebalance.info(ANY)
   expect(shown[1]).toMatchObject({ connections: null, error: 'it sent an invalid response' })
 })
@@ -191,9 +195,9 @@ test.each([
   [{ count: 1, keep: 0, perSecond: 1, to: 'n2' }],
   [{ count: 1, keep: 0, perSecond: 1, to: [null] }],
   [{ count: 1, keep: 0, perSecond: 1, to: [{ reference: '', count: 1 }] }],
-])('an invalid order is rejected: %j', (order) => {
+])('an invalid order is rejected: %j', async (order) => {
   const { nodes } = flock([100, 0])
-  expect(() => nodes[0]!.answer({ ask: 'move-connections', order })).toThrow('invalid request')
+  await expect(nodes[0]!.server.moveLocalConnections(order as never)).rejects.toThrow('invalid request')
   expect(nodes[0]!.orders).toEqual([])
 })
 

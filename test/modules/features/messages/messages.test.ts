@@ -17,7 +17,6 @@ import {
 } from '../../../../src/mqtt/index.ts'
 import type { TenantSettings, ThrottlePlugin } from '../../../../src/plugin/index.ts'
 import { holderOf } from '../../../../src/rpc/access/fair-pool.ts'
-import type { LegacyControl } from '../../../../src/rpc/legacy-control.ts'
 import { realScheduler } from '../../../support/scheduler.ts'
 import { openTestApi } from '../../api/helpers.ts'
 import { Harness } from '../../mqtt/connection/harness.ts'
@@ -67,7 +66,7 @@ class TestNode {
       cluster: { services: hub, members: () => MEMBERS },
       ranges: { isEvicted: () => false },
       publisher,
-      mqttClient: new MqttServiceClient(hub, {} as LegacyControl),
+      mqttClient: new MqttServiceClient(hub),
       clock,
     } as never
     this.routes = [...wireMessages(node), ...wireRetained(node)]

@@ -5,7 +5,6 @@ import type { NodeId } from '../../../../src/domain/ids.ts'
 import { RangeAdmin, type RangeOperation } from '../../../../src/features/ranges/range-admin.ts'
 import type { RangeCollector } from '../../../../src/features/ranges/range-collector.ts'
 import type { RangeStats } from '../../../../src/kv/store/health/metrics.ts'
-import { legacyHandler } from '../cluster/node-service-rig.ts'
 
 const [A, B, C] = ['A', 'B', 'C'] as NodeId[] as [NodeId, NodeId, NodeId]
 
@@ -59,7 +58,7 @@ function world(leader: NodeId | null = A, needs: NodeId | null = null) {
     isLeaving: (node) => node === 'leaving',
     clock: { now: () => 0, monotonic: () => 0, after: () => () => {} },
   })
-  return { byHand, did, asked: legacyHandler({ rangeAdmin: byHand }) }
+  return { byHand, did }
 }
 
 test("an operation runs on the range's leader, local or remote", async () => {
@@ -119,17 +118,9 @@ test.each<[string, RangeOperation, RegExp]>([
   expect(did).toEqual([])
 })
 
-test('fails without a leader, after a leader change, and for an unknown operation', async () => {
+test('fails without a leader, and after a leader change', async () => {
   await expect(world(null).byHand.act('dist-1', { type: 'merge' })).rejects.toMatchObject({ code: 'NO_QUORUM' })
-  const { asked } = world(B)
-  await expect(asked({ ask: 'act', range: 'dist-1', act: { type: 'merge' } })).rejects.toMatchObject({
-    code: 'NOT_LEADER',
-  })
-  for (const act of [null, {}, { type: 'transfer' }, { type: 'move', to: 'A' }, { type: 'split' }]) {
-    expect(() => asked({ ask: 'act', range: 'dist-1', act })).toThrow(
-      "This node's version does not support the range operation: upgrade the node",
-    )
-  }
+  await expect(world(B).byHand.actLocally('dist-1', { type: 'merge' })).rejects.toMatchObject({ code: 'NOT_LEADER' })
 })
 
 test.each([

@@ -3,12 +3,14 @@ import { BrokerError } from '../../../../src/base/errors.ts'
 import type { Member } from '../../../../src/cluster/member-list.ts'
 import { NodeNames } from '../../../../src/cluster/node-names.ts'
 import type { NodeId } from '../../../../src/domain/ids.ts'
+import { NodeClient } from '../../../../src/features/cluster/node-service/client.ts'
+import { replicasToProto } from '../../../../src/features/cluster/node-service/messages.ts'
 import { PAGE_MAX, RangeCollector } from '../../../../src/features/ranges/range-collector.ts'
 import type { ReplicaReportPage } from '../../../../src/features/ranges/views.ts'
 import { RULES } from '../../../../src/kv/balance/index.ts'
 import { World } from '../../../simulation/simulator/world.ts'
 import { InProcessServices } from '../../rpc/service-rig.ts'
-import { clientWithLegacy, legacyHandler, serveNode } from '../cluster/node-service-rig.ts'
+import { serveNode } from '../cluster/node-service-rig.ts'
 
 function member(name: string, given: Partial<Member> = {}): Member {
   return {
@@ -29,11 +31,14 @@ function member(name: string, given: Partial<Member> = {}): Member {
 
 const EMPTY: ReplicaReportPage = { ranges: [], more: false }
 
-function gatherOf(members: Member[], answer: (to: string) => Promise<object>) {
-  const hub = new InProcessServices(() => members).hub('id-n1')
+function gatherOf(members: Member[], answer: (to: string) => Promise<ReplicaReportPage>) {
+  const services = new InProcessServices(() => members)
+  const hub = services.hub('id-n1')
+  for (const { id } of members.slice(1))
+    serveNode(services.hub(id), {}).listLocalReplicas = async () => replicasToProto(await answer(id))
   const world = new World({ seed: 1 })
   const collector = new RangeCollector({
-    nodes: clientWithLegacy(hub, answer),
+    nodes: new NodeClient(hub),
     members: () => members,
     names: new NodeNames(() => members),
     ranges: () => [],
@@ -43,7 +48,7 @@ function gatherOf(members: Member[], answer: (to: string) => Promise<object>) {
     clock: world.clock,
   })
   serveNode(hub, { collector })
-  return { world, collector, answered: legacyHandler({ collector }) }
+  return { world, collector }
 }
 
 test('nodes that do not respond are listed by name, and the query still succeeds', async () => {
@@ -53,7 +58,8 @@ test('nodes that do not respond are listed by name, and the query still succeeds
   ]
   const { world, collector } = gatherOf(members, async (to) => {
     if (to === 'id-n2') throw new BrokerError('TIMEOUT', 'No answer from node "id-n2"')
-    return to === 'id-n3' ? EMPTY : { more: 'strange' }
+    if (to === 'id-n6') throw new BrokerError('UNAVAILABLE', 'It is stopping')
+    return EMPTY
   })
   const { nodes, ranges, next } = await collector.list({ service: null, id: null, after: '', limit: 10 })
   expect(nodes.map(({ name, error }) => [name, error])).toEqual([
@@ -61,7 +67,7 @@ test('nodes that do not respond are listed by name, and the query still succeeds
     ['n2', 'No answer from node "n2"'],
     ['n3', null],
     ['n4', 'it is dead'],
-    ['n6', 'A node sent an invalid response to a query about its ranges'],
+    ['n6', 'It is stopping'],
   ])
   expect([ranges, next]).toEqual([[], null])
   await expect(world.resolve(collector.range('dist-1'))).rejects.toMatchObject({
@@ -80,8 +86,9 @@ test('a range is not found once a stalled node has responded', async () => {
 })
 
 test("the page size of another node's query is clamped", () => {
-  const { answered } = gatherOf([member('n1')], async () => EMPTY)
-  for (const limit of [PAGE_MAX + 1, -1, 'x', undefined]) expect(answered({ ask: 'ranges', limit })).toEqual(EMPTY)
+  const { collector } = gatherOf([member('n1')], async () => EMPTY)
+  for (const limit of [PAGE_MAX + 1, -1, 0])
+    expect(collector.localReplicas({ service: null, id: null, after: '', limit })).toEqual(EMPTY)
 })
 
 test('nodes are found by name or id', () => {

@@ -39,7 +39,7 @@ const OFF: Settings = { encryption: 'off' }
 const MIXED: Settings = { tls, encryption: 'mixed' }
 
 /** Stands in for gossip. */
-const announced = new Map<NodeId, readonly string[] | null>()
+const announced = new Map<NodeId, readonly string[]>()
 
 /** Starts a node behind a proxy that records its traffic. */
 async function start(name: string, settings: Settings = {}) {
@@ -57,7 +57,7 @@ async function start(name: string, settings: Settings = {}) {
     random: systemRandom,
     log,
     handshakeLog: log,
-    announcedBy: (peer) => announced.get(peer) ?? null,
+    announcedBy: (peer) => announced.get(peer) ?? [],
     ...settings,
   })
   announced.set(node, rpc.protections)
@@ -128,7 +128,7 @@ test.each<[string, 'hidden' | 'visible', Settings, Settings]>([
 
 test('a plain link changes to TLS when gossip reports the upgrade of its peer, and loses nothing', async () => {
   const [a, b] = [await start('a'), await start('b')]
-  announced.set(b.node, null)
+  announced.set(b.node, ['plain'])
   await deliver(a, b, 'before the upgrade')
   announced.set(b.node, b.rpc.protections)
   a.rpc.closeOutdated(b.node)
@@ -161,7 +161,7 @@ test('a failed TLS handshake is logged, and is never followed by plain text', as
 
 test('a node with rpc.tls neither accepts nor dials anything weaker, whatever is announced', async () => {
   const [strict, other] = [await start('a', { tls }), await start('b')]
-  for (const claim of [['secret'], ['plain'], null]) {
+  for (const claim of [['secret'], ['plain'], []]) {
     announced.set(strict.node, claim).set(other.node, claim)
     await expect(call(other, strict)).rejects.toThrow('unreachable')
     await expect(call(strict, other)).rejects.toThrow('unreachable')

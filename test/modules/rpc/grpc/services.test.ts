@@ -33,7 +33,7 @@ import { ServiceHub } from '../../../../src/rpc/services/hub.ts'
 import { methodsOf } from '../../../../src/rpc/services/method.ts'
 import { until, WAIT_MS_MAX } from '../../../support/wait.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
-import { Forwarder, startNode as startOldNode, stopAll } from '../rig.ts'
+import { Forwarder, stopAll } from '../rig.ts'
 
 /** The Dist messages with policies that cover every case. The servers are scripted by each test. */
 const SERVICE: ServiceDefinition<DistRpc> = {
@@ -86,7 +86,6 @@ async function start(name: string, server: Partial<DistRpc> | null, options: Par
     tls: null,
     log: silentLogger,
     validateTenant,
-    announcedBy: (peer) => (peer === 'old' ? null : []),
     ...options,
   })
   onTestFinished(() => rpc.close())
@@ -278,14 +277,14 @@ describe('calls between nodes', () => {
     await expect(a.client.any.match({})).rejects.toThrow('no node with the role dist')
   })
 
-  test('the legacy adapter is used for a node without the services, and never for a current one', async () => {
+  test('a node of a release before 0.8.0 is never called, and a node without the service says so', async () => {
     const [a, b] = [await start('a', null), await start('b', null)]
-    const old = await startOldNode('old')
-    addMember('old', old.address)
-    const client = a.hub.client(SERVICE, (node) => ({ match: async () => matched(`legacy ${node}`) }))
-    expect((await client.on(old.id).match({})).nodeId).toBe('legacy old')
-    await expect(client.on(old.id).listRoutes({})).rejects.toThrow('does not support the operation')
-    await expect(client.on(b.id).match({})).rejects.toThrow('is not served here')
+    await start('c', { match: async () => matched('c') })
+    const old = await start('old', { match: async () => matched('old') })
+    members.at(-1)!.version = '0.7.0'
+    await expect(a.client.on(old.id).match({})).rejects.toThrow('Node old runs version 0.7.0')
+    for (let i = 0; i < 8; i++) expect((await a.client.any.match({})).nodeId).toBe('c')
+    await expect(a.client.on(b.id).match({})).rejects.toThrow('is not served here')
   })
 })
 

@@ -12,7 +12,7 @@ import { messages } from '../rig.ts'
 const DAYS_MS = 3 * 86_400_000
 const channel = messages('raft')
 
-/** Nodes that send to each other each 100 ms. Those in `upgraded` support cluster time; the others act as earlier releases. */
+/** Nodes that send to each other each 100 ms. Only those in `upgraded` have a cluster clock. */
 function nodes(names: readonly string[], upgraded: readonly string[] = []) {
   const world = new World({ seed: 1 })
   const wires = new Wires(world)
@@ -149,15 +149,4 @@ test('two nodes that have no cluster time yet link only once one of them has it'
   run(10_000)
   expect(open()).toEqual(['n2', 'n1'])
   expect(all[1]!.clock.rank).toBe(2)
-})
-
-test('an upgraded node follows the wall clock of an earlier release only while their wall clocks agree', () => {
-  const { all, run, open } = nodes(['n1', 'n2', 'n3'], ['n1'])
-  const [n1, n2, n3] = [all[0]!, all[1]!, all[2]!]
-  n1.process.skewMs = -5_000
-  n3.process.skewMs = DAYS_MS
-  run(5_000)
-  expect(open()).toEqual(['n2', 'n1', ''])
-  expect(Math.abs(n1.clock.now() - n2.process.clock().now())).toBeLessThan(10)
-  expect(n1.peers.clocks.propagate()).toBeNull()
 })

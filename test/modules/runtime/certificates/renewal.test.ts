@@ -61,7 +61,7 @@ async function addNode(cluster: Peer[], { ca = authority, days = 823 } = {}) {
     watch: () => () => {},
   }
   const holders = new CertificateHolders(keys, { ...systemClock, after: (_ms, run) => systemClock.after(0, run) })
-  const witnesses = new ClockWitnesses({ keys, members, awaitsMembers: () => false, measuredAheadMs: () => null, wall })
+  const witnesses = new ClockWitnesses({ keys, members, awaitsMembers: () => false, wall })
   const isRemoved = (id: NodeId) => peerOf(id).isRemoved === true
   const signer = new CertificateSigner({
     certificateFiles: () => [files.cert],

@@ -29,7 +29,6 @@ class Cluster {
   settings = new SettingsSource({ configured: { default: LIMITS }, plugin: null, logger: silentLogger })
   readonly nodes = new Map<string, Quotas>()
   sent: UsageMessage[] = []
-  isNumbered = true
   loses: (message: UsageMessage) => boolean = () => false
   afterDelivery = () => {}
   #incarnation = 0
@@ -46,7 +45,7 @@ class Cluster {
         this.afterDelivery()
       })
     }
-    const exchange = { send, incarnation: ++this.#incarnation, isNumbered: () => this.isNumbered }
+    const exchange = { send, incarnation: ++this.#incarnation }
     quotas.connect(exchange, { changes: () => [], of: () => stored })
     nodes.get(name)?.stop()
     nodes.set(name, quotas)
@@ -64,9 +63,8 @@ class Cluster {
 }
 
 /** Each tenant has a stored session and a silent connection on node `a`. */
-function settled(isNumbered = true) {
+function settled() {
   const cluster = new Cluster()
-  cluster.isNumbered = isNumbered
   const [a, b] = [cluster.start('a', STORED), cluster.start('b')]
   for (const each of TENANTS) {
     a.of(each).rates.connectsPerSecond.take(1)
@@ -156,9 +154,9 @@ test.each(['b', 'c'])('node %s, which restarts or joins, receives and counts eac
   expect(counted).toHaveBeenCalledTimes(TENANTS.length)
 })
 
-describe.each([true, false])('numbered messages: %s', (isNumbered) => {
+describe('numbered messages', () => {
   test('a lost change is repaired, and all other quotas hold meanwhile', () => {
-    const { cluster, a, b } = settled(isNumbered)
+    const { cluster, a, b } = settled()
     cluster.loses = () => true
     a.of(FIRST).totals.connections.setOwn(0)
     cluster.run(5_000)
@@ -172,7 +170,7 @@ describe.each([true, false])('numbered messages: %s', (isNumbered) => {
   })
 
   test('the usage of a restarted node is dropped, even if its first report is lost', () => {
-    const { cluster, b } = settled(isNumbered)
+    const { cluster, b } = settled()
     cluster.loses = () => true
     cluster.start('a')
     cluster.run(500)
@@ -182,35 +180,11 @@ describe.each([true, false])('numbered messages: %s', (isNumbered) => {
   })
 
   test('the usage of a node that was wrongly considered dead counts again', () => {
-    const { cluster, b } = settled(isNumbered)
+    const { cluster, b } = settled()
     b.setOthers([])
     expect(admitted(b)).toEqual(TENANTS)
     b.setOthers(['a'])
     cluster.run(1_100)
     expect(admitted(b)).toEqual([])
   })
-})
-
-test('until the gate opens, a full report is one message that release 0.5.0 understands', () => {
-  const { cluster, b } = settled(false)
-  expect(cluster.run(1_000)).toBe(TENANTS.length)
-  expect(cluster.sent).toMatchObject([{ whole: true }, { whole: true }])
-  cluster.isNumbered = true
-  cluster.afterDelivery = () => expect(admitted(b)).toEqual([])
-  expect(cluster.run(5_000)).toBe(TENANTS.length)
-})
-
-test.each([750, 990])('a report of %i tenants from release 0.5.0 replaces the last only when complete', (count) => {
-  const node = new Cluster().start('new')
-  const send = (tenants: string[], afterPart: () => void) => {
-    for (let from = 0; from < tenants.length; from += 250) {
-      const report = Object.fromEntries(tenants.slice(from, from + 250).map((each) => [each, { connections: 1 }]))
-      node.receive('old', { whole: from === 0, report })
-      afterPart()
-    }
-  }
-  send(TENANTS, () => {})
-  for (let i = 0; i < 2; i++)
-    send(TENANTS.slice(0, count), () => expect([[], TENANTS.slice(count)]).toContainEqual(admitted(node)))
-  expect(admitted(node)).toEqual(TENANTS.slice(count))
 })

@@ -91,7 +91,8 @@ class Cluster {
       const atMs = this.nowMs + 10 * (1 + this.#random.below(5))
       this.#wires.push({
         atMs,
-        deliver: () => other.allocator.reports.receiveLegacy(name, { whole: true, report }, atMs),
+        deliver: () =>
+          other.allocator.reports.receive(name, { series: name, sequence: 0, complete: true, report }, atMs),
       })
     }
   }
