@@ -1,13 +1,9 @@
 /** What the commands for a tenant's named definitions share: streams, groups, connectors and rules. */
 
-import type { Result } from '../api-client/client.ts'
-import { apiRequest, type CliApiRequest } from './api-client.ts'
 import { type FlagsOf, Option } from './commander.ts'
 import { type TenantCommand, WATCH, withTenantTitle } from './common-options.ts'
 import { CommandError, EXIT } from './exit.ts'
 import { type WatchFlags, watch } from './output.ts'
-import type { Paged } from './pages.ts'
-import type { NodeFlags } from './target.ts'
 
 /** The timeout of a change, which waits for all nodes, and may create a range or work through many messages. */
 export const CHANGE_MS_MAX = 60_000
@@ -34,19 +30,6 @@ export async function listDefinitions<Found>(
     format: all ? format : withTenantTitle(flags, format),
   })
   return EXIT.ok
-}
-
-/** Fetches a page of definitions. A node of an earlier release refuses `limit`, and sends everything in one response. */
-export function pageOrWholeList<Name extends Paged>(
-  flags: NodeFlags,
-  name: Name,
-  request: CliApiRequest<Name>,
-): Promise<Result<Name>> {
-  const isFirst = (request as { query: { after?: string } }).query.after === undefined
-  return apiRequest(flags, name, request).catch((error: unknown) => {
-    if (!isFirst || !(error instanceof CommandError && error.message.includes('unknown field "limit"'))) throw error
-    return apiRequest(flags, name, { ...request, query: {} })
-  })
 }
 
 export async function showDefinition<Found>(

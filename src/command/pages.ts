@@ -69,7 +69,6 @@ export function silentNodesOf<Silent extends { node: string }>(pages: readonly {
   return [...new Map(pages.flatMap(({ silent }) => silent).map((each) => [each.node, each])).values()]
 }
 
-/** A node of an earlier release may send no cursor. */
 function nextOf(page: unknown): string | null {
   return (page as { next?: string | null }).next ?? null
 }

@@ -136,7 +136,7 @@ export interface RangeLayer extends MetricSource, FeatureRanges {
    */
   matchLeases: MatchLeases
   /** Determines whether this node is ready, from the state of the cluster. */
-  readiness: Pick<Readiness, 'require' | 'health'> & Partial<Pick<Readiness, 'isUnreachable' | 'linksDown'>>
+  readiness: Pick<Readiness, 'require' | 'health'> & Partial<Pick<Readiness, 'isUnreachable'>>
   /** Whether a member has no clients because it is slow. By default, none is. */
   isWithdrawn?(member: string): boolean
   /** For how many disjoint sets of a key space's voters the cluster has nodes, rounded up. By default, one. */
@@ -171,8 +171,7 @@ export function startDataPlane(options: DataPlaneOptions): DataPlane {
 function awaitedNodes({ peers, watchAlive }: Omit<OtherNodes, 'isSkipped'>, ranges: RangeLayer): OtherNodes {
   const isSkipped = (member: string): boolean =>
     ranges.isWithdrawn?.(member) === true ||
-    // A range layer that was written for an earlier release has only `linksDown`.
-    (ranges.readiness.isUnreachable?.(member) ?? ranges.readiness.linksDown?.().some((id) => id === member) ?? false)
+    ranges.readiness.isUnreachable?.(member) === true
   return { peers, watchAlive, isSkipped }
 }
 

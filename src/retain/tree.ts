@@ -52,9 +52,6 @@ export class RetainedTree {
   /**
    * Lists one page of the retained topic tree's levels directly below the path `parents`. Only names that begin with
    * `stem` are listed, starting at the name `from`.
-   *
-   * A Raft leader of an older release ignores the request to skip deeper topics, so they are skipped here instead. Only
-   * top-level topics that begin with `$` may then differ in the result.
    */
   async list(
     tenant: TenantId,
@@ -118,8 +115,7 @@ export class RetainedTree {
         bytesMax: QUERY_BYTES_MAX,
         contains,
       })
-      // A leader of an older release returns every message.
-      messages.push(...page.messages.filter(({ topic }) => topic.toLowerCase().includes(contains)))
+      messages.push(...page.messages)
       from = page.next
       await checkpoint()
     }
@@ -141,8 +137,7 @@ export class RetainedTree {
     for (let i = 0; i < turns.length && i < topics.length + COUNT_QUERIES_MAX; i++) {
       const { count, filter, from } = turns[i]!
       const page = await this.#match({ tenant, filter, from, messagesMax: 500, bytesMax: QUERY_BYTES_MAX, count: true })
-      // A leader of an older release returns the messages instead of their number.
-      count.topics += page.counted ?? page.messages.length
+      count.topics += page.counted!
       if (page.next === null) count.complete = true
       else turns.push({ count, filter, from: page.next })
       await checkpoint()

@@ -122,7 +122,7 @@ async function fetchDetails(target: Target): Promise<Pick<Status, 'details' | 'd
   }
 }
 
-/** Leaves out a list whose request fails, as it does on a node of an earlier release. */
+/** Leaves out a list whose request fails. */
 async function fetchProblems(
   target: Target,
 ): Promise<Pick<Status, 'queueProblems' | 'connectorProblems' | 'largest' | 'quotaProblems' | 'space'>> {

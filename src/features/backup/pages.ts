@@ -18,8 +18,8 @@ import {
 /** The cluster that is being backed up. */
 export interface BackupOrigin {
   id: string
-  /** When it was founded, as Unix time in ms. Unknown if the node runs an earlier release. */
-  foundedMs?: number
+  /** When it was founded, as Unix time in ms. */
+  foundedMs: number
   /** Its civil time before the page was read (feature gate `backup-origins`). */
   timeMs?: number | undefined
 }
@@ -36,7 +36,7 @@ export interface BackupPage {
   block: Uint8Array
   /** The cursor of the next page, or null on the last page. */
   next: string | null
-  /** Absent if the node runs an earlier release. */
+  /** It travels in {@link ORIGIN_HEADERS}, and not in the encoded page. */
   origin?: BackupOrigin | undefined
 }
 

@@ -42,9 +42,9 @@ export const SESSION = object({
   bytesOut: orNull('integer', 'Bytes sent on the current connection.'),
   messagesIn: orNull(
     'integer',
-    'Messages received on the current connection. null if its node runs an earlier release.',
+    'Messages received on the current connection. null while the client is offline.',
   ),
-  messagesOut: orNull('integer', 'Messages sent on the current connection. null if its node runs an earlier release.'),
+  messagesOut: orNull('integer', 'Messages sent on the current connection. null while the client is offline.'),
   // Null if no loss is known and the stored queue could not be read.
   lost: orNull(
     'integer',
@@ -67,7 +67,7 @@ export const SESSION = object({
       description: field('string', 'The reason as a sentence.'),
       queue: orNull('string', 'The client id or shared filter of the queue that causes it, if any.'),
     }),
-    "Why the broker holds the client's publishes now. null if it does not, or if its node runs an earlier release.",
+    "Why the broker holds the client's publishes now. null if it does not.",
   ),
 })
 export const SESSIONS = object({ sessions: list(SESSION), next: NEXT, silent: SILENT })
@@ -137,7 +137,7 @@ export const ALL_SUBSCRIPTIONS = object({
 export const WILL = object({
   known: field(
     'boolean',
-    'False if the node that stores the session runs an earlier release, which cannot report a will.',
+    'Always true.',
   ),
   will: nullable(
     object({

@@ -170,17 +170,13 @@ class Search {
     return await (sort === 'client' ? this.#filter() : this.#rank())
   }
 
-  /**
-   * Returns a page of sessions from the basic session listing. Unlike a search, that listing is also supported by nodes
-   * of older releases.
-   */
+  /** Returns a page of sessions from the basic session listing. */
   async #list(): Promise<Found> {
     const { state, node, after, limit } = this.#query
     const page = await this.#options.sessions.list(this.#tenant, { state, node, after, limit, prefix: '' })
     const listed = firstPage(page.sessions, limit, ({ client }) => client)
     const { queueDrops } = await this.#lookUp(listed, false)
-    // Report a node as unreachable only if it failed to list its sessions. Ignore a failed request for its counts of
-    // dropped messages, because older releases do not support that request.
+    // Report a node as unreachable only if it failed to list its sessions.
     this.#silent.clear()
     for (const each of page.silent) this.#silent.set(each.node, each)
     const next = listed.length < page.sessions.length ? listed.at(-1)!.client : page.next

@@ -21,7 +21,7 @@ export class SessionWills {
   /** Without `payload`, the payload and the properties are omitted. */
   async show(key: InboxKey, payload: boolean): Promise<WillView> {
     const will = isSessionName(key.inbox) ? await this.#inbox.will(key) : null
-    if (will === null || will === 'unknown') return { known: will === null, will: null }
+    if (will === null) return { known: true, will: null }
     const message = showStoredMessage(toStoredMessage(will.message, this.#clock, payload), payload)
     // A will's expiry interval starts only when it is published.
     if (will.message.expirySeconds !== NO_EXPIRY) message.expirySeconds = will.message.expirySeconds

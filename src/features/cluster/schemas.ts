@@ -3,7 +3,7 @@ import { type TProperties, Type } from '@sinclair/typebox'
 import { COUNT, choice, FLAG, field, list, object, optional, orNull, record, TEXT, TEXTS } from '../../api/schema.ts'
 import { BACKUP_STATUS } from '../backup/schemas.ts'
 
-/** An object whose `others` fields may be absent, such as those that older releases do not report. */
+/** An object whose `others` fields may be absent. */
 const partial = <Fields extends TProperties, Others extends TProperties>(fields: Fields, others: Others) =>
   object({ ...fields, ...optional(others) })
 

@@ -34,8 +34,8 @@ export function bundleOf(report: DoctorReport, cluster: BundlePart, nodes: Bundl
   return withReducedUrls(bundle)
 }
 
-/** Reduces the URLs in all keys and values. It runs on the whole bundle, because nodes of older releases keep paths. */
-export function withReducedUrls<Value>(value: Value, key = ''): Value {
+/** Reduces the URLs in all keys and values. */
+function withReducedUrls<Value>(value: Value, key = ''): Value {
   if (typeof value === 'string') {
     // A stack frame is a path in the installation, which Node.js writes as a URL.
     if (key === 'stack') return reduceUrls(value.replace('file://', '')) as Value

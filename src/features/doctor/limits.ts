@@ -69,7 +69,7 @@ export function certificateNotices(facts: NodeFacts, nodes: readonly ExaminedNod
   return [...expiryNotices(facts, nowMs), ...problems.map((message) => warning('certificate', message))]
 }
 
-/** Covers a node that is stopped or runs an older release. Any other reports these ends itself, as health reasons. */
+/** Covers a node that is stopped. Any other reports these ends itself, as health reasons. */
 function expiryNotices({ certificates, notices }: NodeFacts, nowMs: number): Notice[] {
   return certificates.flatMap(({ endpoint, lifetimeMs, expiresMs, caExpiresMs }) => {
     if (notices.some(({ isError, message }) => isError && message.startsWith(`${endpoint}.tls.`))) return []

@@ -7,7 +7,6 @@ import { LOG_LEVELS } from '../../base/logging.ts'
 const LEVEL = choice(LOG_LEVELS, { type: 'string' })
 export const LEVELS = object({ nodes: list(object({ node: TEXT, level: LEVEL, configured: LEVEL })), silent: SILENT })
 
-// Nodes of older releases omit the optional fields.
 export const DRAIN = object({
   node: field('string'),
   id: field('string'),

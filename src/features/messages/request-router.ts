@@ -70,24 +70,14 @@ export class RequestRouter {
     const local = isEvicted() ? null : requester
     if (local !== null && request.replyTopic === null) return local.request(request, signal)
     const key = `${request.tenant}\0${request.replyTopic ?? request.command.topic}`
-    let instances = registry
+    const instances = registry
       .instances('mqtt')
       .filter(({ node, draining }) => !draining && (local !== null || node !== peers.node))
-    for (;;) {
-      const chosen = rendezvous(instances, key)
-      if (local !== null && (chosen === null || chosen.node === peers.node)) return local.request(request, signal)
-      if (chosen === null) {
-        const why = 'no node with the role "mqtt" is up, not draining, and of a release that supports requests'
-        throw new BrokerError('UNAVAILABLE', `Cannot send the request: ${why}`)
-      }
-      try {
-        return await this.#forward(chosen.node, request, signal)
-      } catch (error) {
-        // A node of an older release has no handler for the channel, and has published nothing.
-        if (!(error instanceof BrokerError) || error.code !== 'NOT_FOUND') throw error
-        instances = instances.filter((each) => each !== chosen)
-      }
-    }
+    const chosen = rendezvous(instances, key)
+    if (local !== null && (chosen === null || chosen.node === peers.node)) return local.request(request, signal)
+    if (chosen === null)
+      throw new BrokerError('UNAVAILABLE', 'Cannot send the request: no node with the role "mqtt" is up and not draining')
+    return await this.#forward(chosen.node, request, signal)
   }
 
   #forward(node: NodeId, request: CommandRequest, signal: AbortSignal): Promise<RequestOutcome> {

@@ -33,7 +33,7 @@ export const OVERVIEW = object({
           received: field('number', 'Messages received per second.'),
           sent: field('number', 'Messages sent per second.'),
         }),
-        'null if the node did not respond or runs an older release.',
+        'null if the node did not respond.',
       ),
       store: nullable(
         object({ ...STORE, diskBytes: orNull('integer', 'The size of the disk, or null if not reported.') }),

@@ -408,9 +408,7 @@ export function refusalOf(
   yes: boolean,
 ): string | null {
   if (plan === null) return null
-  // Default the plan's `restart` list to empty. The plan may come from a node of an older release, which omits that
-  // field.
-  const { refused, warnings, restart = [] } = plan
+  const { refused, warnings, restart } = plan
   if (refused.length === 0) {
     return warnings.length === 0 || yes ? null : `Decommissioning ${node} requires --yes: ${listed(warnings)}`
   }

@@ -85,8 +85,8 @@ export class Locator {
         const locations = locationsIn(response)
         for (const [i, lookup] of lookups.entries()) {
           const location = locations[i] ?? null
-          // The response has no result for this session, so query it separately. Either a split moved it to another
-          // range, or the leader runs an earlier release that looks up only one session per query.
+          // The response has no result for this session, so query it separately. A split has moved it to another
+          // range.
           if (location === null) this.#query([lookup], linearizable)
           // Trust "session does not exist" only from a linearizable read. A lagging replica may not know a new session
           // yet, and the caller would then wrongly remove that session's subscriptions from the routing table.

@@ -1,3 +1,4 @@
+import { assert } from '../../base/assert.ts'
 import type { WillCalls } from '../contract.ts'
 import { inboxKey, queryAt } from '../ranges.ts'
 import { decodeWill } from './store/will-record.ts'
@@ -10,7 +11,7 @@ export function willCalls(parts: WillOrderParts): WillCalls {
     async will(key) {
       const response = await queryAt(parts.ranges, { type: 'head', key: inboxKey(key), withWill: true })
       if (response === null) return null
-      if (typeof response !== 'object' || !('value' in response)) return 'unknown'
+      assert(typeof response === 'object' && 'value' in response, 'A head query with `withWill` returns the will')
       return response.value && decodeWill(response.value)
     },
   }

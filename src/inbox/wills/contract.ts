@@ -7,11 +7,8 @@ export interface WillCalls {
    * no will is pending or the client has left. Never rejects.
    */
   keepBehindWills(key: InboxKey, client: ReturningClient): Promise<void>
-  /**
-   * Returns a client's will, or null if it has none. `dueMs` is 0 while its connection is open. The result is `unknown`
-   * if the range's leader runs an earlier release.
-   */
-  will(key: InboxKey): Promise<(Will & { dueMs: number }) | null | 'unknown'>
+  /** Returns a client's will, or null if it has none. `dueMs` is 0 while its connection is open. */
+  will(key: InboxKey): Promise<(Will & { dueMs: number }) | null>
 }
 
 export interface ReturningClient {

@@ -174,15 +174,6 @@ const NO_ENTRIES = new Map<number, Outstanding>()
 const scratch = new Publication()
 const copier = new BurstCopier()
 
-/** Applies {@link withCurrentTopic} to a live message, which a node of an earlier release may have forwarded. */
-function onCurrentTopic(publication: Publication): Publication {
-  const message = publication.message()
-  const current = withCurrentTopic(message)
-  if (current === message) return publication
-  const moved = new Publication()
-  moved.fromMessage(current)
-  return moved
-}
 
 export class Outbound {
   /** PUBLISH packets written, including retransmissions. */
@@ -298,8 +289,7 @@ export class Outbound {
   }
 
   /** Sends or queues a message, at the lower of the publish QoS and the subscription QoS. */
-  deliver(given: Publication, target: LocalTarget): void {
-    const publication = isPresenceTopic(given.topic) ? onCurrentTopic(given) : given
+  deliver(publication: Publication, target: LocalTarget): void {
     const qos = Math.min(publication.qos, target.qos) as QoS
     const retain = publication.retain && target.retainAsPublished
     if (publication.withdrawEarlyMs !== 0 && isWithdrawn(publication.message(), this.#options.nowMs())) {

@@ -60,15 +60,15 @@ export type RetainQuery =
       bytesMax: number
       /**
        * If set, the scan for retained messages skips topic subtrees that cannot match the filter: see {@link
-       * LevelMatcher}. Nodes of earlier releases ignore this field.
+       * LevelMatcher}.
        */
       levels?: true
       /**
        * If set, the scan returns only the topics that contain this lower-case text in any case, including those that
-       * begin with `$`. The filter must be `#`. Nodes of earlier releases ignore this field.
+       * begin with `$`. The filter must be `#`.
        */
       contains?: string
-      /** If set, the response has `counted` instead of messages. Nodes of earlier releases ignore this field. */
+      /** If set, the response has `counted` instead of messages. */
       count?: true
     }
   | { type: 'usage'; tenant: TenantId }

@@ -73,9 +73,6 @@ export interface Sample {
   latency: readonly number[]
   /** The rate of dropped messages by reason. Reasons without drops are absent. */
   drops: Readonly<Record<string, number>>
-  /**
-   * The sessions, retained messages, queued messages and queued bytes in all replicas on the node, in this order. Empty
-   * if the node runs an earlier release.
-   */
+  /** The sessions, retained messages, queued messages and queued bytes in all replicas on the node, in this order. */
   replicas: readonly number[]
 }

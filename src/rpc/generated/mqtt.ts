@@ -106,13 +106,13 @@ export interface Client {
   lost: number
   /** The name of the node that the client is connected to. The `Local` methods leave it empty. */
   node: string
-  /** PUBLISH packets received on this connection. Absent if the client's node runs an earlier release. */
+  /** PUBLISH packets received on this connection. */
   messagesIn: number | null
-  /** PUBLISH packets sent on this connection. Absent if the client's node runs an earlier release. */
+  /** PUBLISH packets sent on this connection. */
   messagesOut: number | null
-  /** The client's verified certificate. Absent if it has none, or its node runs an earlier release. */
+  /** The client's verified certificate. Absent if it has none. */
   certificate: ClientCertificate | null
-  /** Absent if nothing holds the client's publishes, or its node runs an earlier release. */
+  /** Absent if nothing holds the client's publishes. */
   backpressure: ClientBackpressure | null
 }
 

@@ -112,19 +112,14 @@ export interface NodeStatus {
   cluster: ClusterSummary
   listeners: readonly Listener[]
   health: Health
-  /** Absent if the node runs an older release that does not report it. */
   tolerance: FailureTolerance | null
-  /** Absent if the node runs an older release that does not report it. */
   balancing: BalancingProgress | null
   /** Absent if the node has never found damage in its data directory. */
   damage: DamageStatus | null
-  /** Absent if the node runs an older release that does not report it. */
   backup: BackupStatus | null
   /** The nodes of the cluster that are demoted, as this node sees them. */
   slowNodes: readonly SlowNode[]
-  /** Absent if the node runs an older release that does not report it. */
   encryption: EncryptionStatus | null
-  /** Absent if the node runs an older release that does not report it. */
   settings: SettingsComparison | null
 }
 
@@ -231,7 +226,7 @@ export interface ClusterSummary {
   /** The number of known nodes, in any state. */
   members: number
   alive: number
-  /** The number of nodes that were stopped cleanly. Absent for a node of an older release. */
+  /** The number of nodes that were stopped cleanly. */
   stopped: number | null
 }
 
@@ -249,7 +244,7 @@ export interface Listener {
 export interface Health {
   /** If false, load balancers should send no new connections to the node. */
   ready: boolean
-  /** The node has a problem but stays in service. Implies `ready`. Absent for a node of an older release. */
+  /** The node has a problem but stays in service. Implies `ready`. */
   degraded: boolean | null
   /** The problems found. */
   reasons: readonly HealthReason[]
@@ -309,7 +304,7 @@ export interface BalancingProgress {
   pendingRanges: number
   /** The ids of up to 10 ranges for which a change is in progress or planned. */
   pending: readonly string[]
-  /** The live nodes with a storage role that lead no range, grouped by the reason. Empty from an older release. */
+  /** The live nodes with a storage role that lead no range, grouped by the reason. */
   notLeading: readonly NotLeading[]
 }
 
@@ -513,10 +508,7 @@ export interface DrainProgress {
   connections: number
   /** Range leaderships that the node has yet to transfer. */
   leaders: number
-  /**
-   * Up to 10 ranges that would lose their quorum if this node and all other drained nodes stopped. Absent for a
-   * node of an older release.
-   */
+  /** Up to 10 ranges that would lose their quorum if this node and all other drained nodes stopped. */
   quorumAtRisk: DrainProgressRanges | null
   /** True while the node still accepts clients, so that load balancers can notice that it is not ready. */
   inNotice: boolean

@@ -41,7 +41,7 @@ export interface PackedPage extends Pick<PartitionPage, 'next' | 'examinedMs'> {
   firstOffset: number
   /** The number of the segment in which the page ended, if the next page should scan it without the index. */
   scanned: number | null
-  /** See {@link SlotFinder.found}. A leader of an older release leaves it out. */
+  /** See {@link SlotFinder.found}. */
   slots?: number[]
 }
 

@@ -3,26 +3,21 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { expect, onTestFinished, test } from 'vitest'
-import { pageOrWholeList } from '../../../src/command/definitions.ts'
 import { apiList, apiPages } from '../../../src/command/pages.ts'
 
 const NAMES = ['a', 'b', 'c', 'd', 'e']
 const FIRST = { to: 'list streams', query: { limit: 2 } }
 
-/** Starts a node that lists `NAMES`, and records each request's body or query. It refuses `limit` with `refusal`. */
-async function startNode(refusal?: string) {
+/** Starts a node that lists `NAMES`, and records each request's body or query. */
+async function startNode() {
   const requests: string[] = []
   const server = createServer(async (request, response) => {
     const query = new URL(request.url!, 'http://127.0.0.1').searchParams
     const body = await text(request)
     requests.push(body || String(query))
-    if (refusal !== undefined && query.has('limit'))
-      return response.writeHead(400).end(JSON.stringify({ detail: refusal }))
     const { after = '', limit = NAMES.length } = body ? { limit: 2, ...JSON.parse(body) } : Object.fromEntries(query)
     const streams = NAMES.filter((name) => name > after).slice(0, Number(limit))
-    // A node of an earlier release sends no cursor.
-    const cursor = refusal === undefined ? { next: streams.includes('e') ? null : streams.at(-1) } : {}
-    return response.end(JSON.stringify({ streams, ...cursor }))
+    response.end(JSON.stringify({ streams, next: streams.includes('e') ? null : streams.at(-1) }))
   }).listen(0, '127.0.0.1')
   onTestFinished(() => void server.close())
   await once(server, 'listening')
@@ -49,9 +44,3 @@ test('a page is fetched only when it is asked for, and a request with a body has
   expect(requests).toEqual(['{"idleSeconds":1}', '{"idleSeconds":1,"after":"b"}'])
 })
 
-test('only a node that cannot page is asked for the whole list', async () => {
-  const listFrom = async (refusal: string) =>
-    apiList((await startNode(refusal)).flags, 'GET /streams', FIRST, { items: 'streams', send: pageOrWholeList })
-  expect(await listFrom('The query has an unknown field "limit"')).toMatchObject({ items: NAMES, next: null })
-  await expect(listFrom('Forbidden')).rejects.toThrow('Forbidden')
-})

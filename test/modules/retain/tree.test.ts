@@ -62,15 +62,6 @@ test('a level visits one key of each subtree, whatever its size', async () => {
   expect([levels.length, visits]).toEqual([5, 5])
 })
 
-test('a leader of an earlier release, which does not skip subtrees, gives the same levels', async () => {
-  const topics = ['site', 'site/1', ...Array.from({ length: 200 }, (_, i) => `site/${i % 50}/${i}`)]
-  const ranges = await rangesWith(topics)
-  const query = (key: Uint8Array, request: RetainQuery) => {
-    const { levels: _, ...known } = request as RetainQuery & { type: 'match' }
-    return ranges.query(key, known)
-  }
-  expect(await listAll(new RetainedTree({ query }), ['site'], '', 7)).toEqual(expected(topics, ['site'], ''))
-})
 
 test('paging advances through a level whose scan never finds a message', async () => {
   const query = async () => ({ type: 'page' as const, messages: [], next: topicKey(TENANT, 'b/cleared') })

@@ -11,8 +11,7 @@ export function Will({ of }: { of: ClientKey }): VNode {
   return (
     <Card>
       <Loaded resource={found}>
-        {({ known, will }) => {
-          if (!known) return <Empty title="Unknown">The node that stores this session runs an earlier release.</Empty>
+        {({ will }) => {
           if (will === null)
             return <Empty title="No will">The client set none, or it has been published or discarded.</Empty>
           const { message, delaySeconds, dueAt } = will

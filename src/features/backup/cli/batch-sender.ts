@@ -80,7 +80,6 @@ export class BatchSender {
     const { target, backup, replace, dryRun, startConnectors, retryMsMax, onRetry, onSent } = this.#options
     const { format, tenant, redirectBacklog = [], replaceFirstUser, publishOverdue } = this.#options
     const option = format.types.find(({ name }) => name === stage)?.option
-    // Parameters that are not set are omitted, because a node of an older version refuses those that it does not know.
     const flag = (isSet?: boolean) => (isSet ? 'true' : null)
     const query: Query<'POST /restore/{backup}'> = {
       replace: flag(replace),

@@ -15,7 +15,7 @@ import { checkedUrl, type Target, targetOf } from '../../../command/target.ts'
 import { isTenantName } from '../../../domain/ids.ts'
 import { version } from '../../../process/version.ts'
 import { type BackupSummary, type RecordFormat, writeBackupFile } from '../format/index.ts'
-import { assembleBackup, type BackupOrigin } from '../pages.ts'
+import { assembleBackup } from '../pages.ts'
 import type { declareBackup } from './declaration.ts'
 import { fileNameOf, prepareDirectory, prune, type Retention } from './directory.ts'
 import { discoverApis, PageClient } from './page-client.ts'
@@ -107,19 +107,8 @@ async function write(path: string, { format, flags, client, progress, signal }: 
   }
   const header = { createdAtMs: Date.now(), source: `flockmq ${version()}`, tenant }
   const first = await client.read(null)
-  first.origin ??= await olderOrigin(client.target)
   const { origin } = first
-  let file = path
-  if (keep !== undefined) {
-    if (origin === undefined) {
-      const advice = 'upgrade the node, or use a token that is not restricted to a tenant'
-      throw new CommandError(
-        EXIT.failed,
-        `--keep needs the id of the cluster, which the node does not report: ${advice}`,
-      )
-    }
-    file = join(path, fileNameOf({ ...header, cluster: origin.id }, flags.history !== false))
-  }
+  const file = keep === undefined ? path : join(path, fileNameOf({ ...header, cluster: origin.id }, flags.history !== false))
   let summary!: BackupSummary
   const chunks = assembleBackup({
     format,
@@ -176,12 +165,6 @@ function warningsOf({ damaged, otherClusters }: Retention): string[] {
     ...warnings,
     `Kept all backups of other clusters (${otherClusters.length}). The newest is "${otherClusters[0]}". ${advice}`,
   ]
-}
-
-/** A node of an earlier release reports its cluster only in its status. */
-async function olderOrigin(target: Target): Promise<BackupOrigin | undefined> {
-  const id = (await statusOf(target))?.cluster.id
-  return id ? { id } : undefined
 }
 
 /** Returns null if the request fails. A tenant's token may not see the status. */

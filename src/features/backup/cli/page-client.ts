@@ -6,7 +6,7 @@ import { isLoopback } from '../../../base/net/loopback.ts'
 import { apiRequestTo, openApiStream } from '../../../command/api-client.ts'
 import { CommandError, EXIT } from '../../../command/exit.ts'
 import type { Target } from '../../../command/target.ts'
-import { type BackupPage, decodePage, ORIGIN_HEADERS } from '../pages.ts'
+import { type BackupOrigin, type BackupPage, decodePage, ORIGIN_HEADERS } from '../pages.ts'
 
 export interface PageClientOptions {
   /**
@@ -38,8 +38,6 @@ const RETRY_DELAY_MS = 500
 export class PageClient {
   readonly #options: PageClientOptions
   #current = 0
-  /** The nodes of a release before 0.6.0, which refuse the parameter `usage`. */
-  readonly #withoutUsage = new Set<Target>()
 
   constructor(options: PageClientOptions) {
     this.#options = options
@@ -50,7 +48,7 @@ export class PageClient {
     return this.#options.targets[this.#current]!
   }
 
-  async read(cursor: string | null): Promise<BackupPage> {
+  async read(cursor: string | null): Promise<BackupPage & { origin: BackupOrigin }> {
     const { targets, retryMsMax, signal, onRetry } = this.#options
     const untilMs = performance.now() + retryMsMax
     const reported = new Set<number>()
@@ -59,11 +57,6 @@ export class PageClient {
         return await this.#fetch(targets[this.#current]!, cursor)
       } catch (error) {
         signal.throwIfAborted()
-        const { status, detail } = ((error as Error).cause ?? {}) as Partial<Problem>
-        if (status === 400 && detail?.includes('usage') && !this.#withoutUsage.has(this.target)) {
-          this.#withoutUsage.add(this.target)
-          continue
-        }
         if (!this.#mayRetry(error, cursor)) throw error
         if (performance.now() >= untilMs) {
           throw new CommandError(
@@ -90,9 +83,8 @@ export class PageClient {
     return status >= 503 || code === 'NOT_LEADER' || code === 'EPOCH_MISMATCH'
   }
 
-  async #fetch(target: Target, cursor: string | null): Promise<BackupPage> {
+  async #fetch(target: Target, cursor: string | null): Promise<BackupPage & { origin: BackupOrigin }> {
     const { tenant, withHistory = true, signal } = this.#options
-    const usage = this.#withoutUsage.has(target) ? null : 'true'
     const attempt = new AbortController()
     const abort = () => attempt.abort()
     const timer = setTimeout(abort, REQUEST_MS_MAX)
@@ -105,7 +97,7 @@ export class PageClient {
         {
           to: 'read the backup',
           scope: tenant,
-          query: { after: cursor, history: withHistory ? null : 'false', usage },
+          query: { after: cursor, history: withHistory ? null : 'false', usage: 'true' },
         },
         attempt.signal,
       )
@@ -118,8 +110,9 @@ export class PageClient {
         [ORIGIN_HEADERS.timeMs]: time,
       } = response.headers
       const timeMs = Number(time) || undefined
-      const origin = typeof id === 'string' ? { id, foundedMs: Number(founded) || 0, timeMs } : undefined
-      return { origin, ...decodePage(bytes) }
+      if (typeof id !== 'string')
+        throw new CommandError(EXIT.failed, `The response of ${target.api} lacks the header ${ORIGIN_HEADERS.id}: check that no proxy removes it`)
+      return { ...decodePage(bytes), origin: { id, foundedMs: Number(founded) || 0, timeMs } }
     } finally {
       clearTimeout(timer)
       signal.removeEventListener('abort', abort)

@@ -29,7 +29,7 @@ export function describeReadError(error: unknown): string {
 }
 
 /** Throws if a backup of the cluster `origin` must not replace the file. */
-export async function requireReplaceable(file: string, origin: BackupOrigin | undefined): Promise<void> {
+export async function requireReplaceable(file: string, origin: BackupOrigin): Promise<void> {
   if (!(await stat(file).catch(() => null))?.isFile()) return
   const objection = await headerOf(file).then(
     (header) => objectionTo(header, origin),
@@ -43,14 +43,14 @@ export async function requireReplaceable(file: string, origin: BackupOrigin | un
   throw new CommandError(EXIT.failed, `No backup was written: "${file}" ${objection}. ${advice}`)
 }
 
-function objectionTo(header: BackupHeader, origin: BackupOrigin | undefined): string | null {
+function objectionTo(header: BackupHeader, origin: BackupOrigin): string | null {
   const created = formatUnixMs(header.createdAtMs)
   if (isSalvaged(header)) return `holds data that was salvaged at ${created}`
   if (header.cluster !== undefined) {
-    if (header.cluster === origin?.id) return null
-    return `is a backup of another cluster (${header.cluster}) from ${created}, and this cluster is ${origin?.id ?? 'of an earlier release'}`
+    if (header.cluster === origin.id) return null
+    return `is a backup of another cluster (${header.cluster}) from ${created}, and this cluster is ${origin.id}`
   }
   // A backup of an earlier release names no cluster.
-  if (header.createdAtMs >= (origin?.foundedMs ?? -Infinity)) return null
+  if (header.createdAtMs >= origin.foundedMs) return null
   return `is a backup of another cluster from ${created}, before this cluster was founded`
 }

@@ -1,6 +1,5 @@
 /** Decides which of a backup's tenants a restore brings back, suspends or leaves out, and reports that. */
 
-import type { Problem } from '../../../api/problems.ts'
 import { apiRequestTo } from '../../../command/api-client.ts'
 import type { FlagsOf } from '../../../command/commander.ts'
 import { printFailure } from '../../../command/report-error.ts'
@@ -35,8 +34,6 @@ type Change = keyof typeof CHANGES
 
 /** Maximum accounts of each kind that identify a tenant. It has one for each cluster that it has lived in. */
 const ACCOUNTS_MAX = 6
-const UNCHECKED =
-  'This node runs an earlier release, and cannot tell which tenants were deleted or resumed after the backup: the restore leaves none out'
 
 export class TenantPlan {
   readonly #format: RecordFormat
@@ -87,12 +84,7 @@ export class TenantPlan {
 
   /** Compares the tenants with the cluster's, and changes nothing. */
   async check(target: Target, header: BackupHeader): Promise<void> {
-    try {
-      await this.#resolve(target, header, [...this.#found.keys()], true)
-    } catch (error) {
-      if (((error as Error).cause as Partial<Problem> | undefined)?.status !== 404) throw error
-      printFailure(UNCHECKED)
-    }
+    await this.#resolve(target, header, [...this.#found.keys()], true)
   }
 
   /** Must precede the first write, so that a repeated restore does not take its own data for that of another owner. */

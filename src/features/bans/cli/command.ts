@@ -125,7 +125,7 @@ async function checkReach(given: string, flags: BanFlags): Promise<string | null
   }
   if (allTenants) return null
   const request = { to: 'check a certificate', params: { tenant }, body: { certificate: x509.toString() } }
-  // An older node lacks the route. Any other failure repeats when the ban is added.
+  // A failure repeats when the ban is added.
   const verdict = await apiRequest(flags, 'POST /tenants/{tenant}/bans/check', request).catch(() => null)
   if (verdict?.tenant === 'other') {
     refuseUnlessExact(flags, [

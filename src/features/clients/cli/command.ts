@@ -157,7 +157,7 @@ async function showSession(client: string, flags: TenantFlags & WatchFlags): Pro
 
 /**
  * Returns a client's latest problems, disconnects and lost messages, newest first. It leaves out what the token may not
- * read, and the types that a node of an earlier release does not know.
+ * read.
  * @param mayLackTenant also looks for logins without their tenant, which belong to no tenant's events
  */
 async function clientEvents(client: string, flags: TenantFlags, mayLackTenant = false): Promise<History> {

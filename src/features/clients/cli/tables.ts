@@ -46,8 +46,7 @@ export function formatSessions({ sessions, next, silent }: SessionList, nowMs: n
 export function formatSession(session: SessionInfo, nowMs: number): string {
   const { client, state, node, user, address, protocol, persistent, keepAliveSeconds, expirySeconds } = session
   const { queuedMessages, queuedBytes, inFlight, bytesIn, bytesOut, lost } = session
-  // A node of an earlier release does not report message counts.
-  const { messagesIn = null, messagesOut = null } = session
+  const { messagesIn, messagesOut } = session
   const since = sinceOf(session, nowMs)
   const keepAlive = keepAliveSeconds === 0 ? 'none' : `${keepAliveSeconds} s`
   const lines = [

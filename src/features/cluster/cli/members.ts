@@ -42,7 +42,7 @@ export async function showMember(node: string, flags: ShowFlags): Promise<number
  */
 export function formatMember({ status, ...member }: MemberStatus, nowMs: number): string {
   const { name, id, since, zone, roles, version } = member
-  const { tags = [] } = status // A node of an older release does not report its tags.
+  const { tags } = status
   const place = [`roles ${roles.join(', ')}`]
   if (zone !== null) place.push(`zone ${zone}`)
   if (tags.length > 0) place.push(`tags ${tags.join(', ')}`)

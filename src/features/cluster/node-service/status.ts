@@ -2,7 +2,7 @@ import type { Health } from '../../../cluster/health.ts'
 import type * as proto from '../../../rpc/generated/node.ts'
 import type { ClusterTolerance } from '../../overview/placement.ts'
 
-/** A node's status, as `GET /status` shows it. Nodes of older releases omit the optional fields. */
+/** A node's status, as `GET /status` shows it. */
 export interface NodeStatus
   extends Omit<
     proto.NodeStatus,
@@ -23,9 +23,6 @@ export interface NodeStatus
 export type DamageStatus = proto.DamageStatus
 
 export interface ClusterSummary extends Omit<proto.ClusterSummary, 'stopped'> {
-  /**
-   * The number of cluster nodes that were shut down cleanly. Absent if the responding node runs an older release that
-   * does not report it.
-   */
+  /** The number of cluster nodes that were shut down cleanly. */
   stopped?: number | undefined
 }

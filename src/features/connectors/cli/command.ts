@@ -120,7 +120,6 @@ async function update(name: string, file: string, flags: FileFlags): Promise<num
   return showChange(flags, 'updated', updated)
 }
 
-/** A node of an earlier release sends no warnings. */
 function printWarnings({ warnings = [] }: ConnectorDetail & { warnings?: readonly string[] }): void {
   for (const warning of warnings) process.stderr.write(formatLine(`warning: ${warning}`))
 }

@@ -25,15 +25,7 @@ export async function explain(topic: string, flags: TenantFlags & WatchFlags): P
 
 export function formatExplanation(explanation: Explanation): string {
   const { topic, node, complete, receivers, more, silent } = explanation
-  // A node of an older release reports none of these.
-  const {
-    withheld = [],
-    unchecked = 0,
-    nearMisses = [],
-    nearMissesComplete = true,
-    notes = [],
-    rules = [],
-  } = explanation
+  const { withheld, unchecked, nearMisses, nearMissesComplete, notes, rules } = explanation
   const header = ['FILTER', 'RECEIVER', 'WHERE', 'QUEUED', 'BYTES', 'RANGE', 'LEADER']
   const isRedirected = receivers.some((each) => each.topic !== undefined || each.conditional)
   if (isRedirected) header.push('ARRIVES ON')

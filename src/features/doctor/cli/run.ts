@@ -12,7 +12,7 @@ import { show } from '../../../command/output.ts'
 import { formatJson } from '../../../command/table.ts'
 import { apiUrlOf, type Target } from '../../../command/target.ts'
 import type { SizedConnector } from '../../../domain/largest-backlogs.ts'
-import { type Bundle, withReducedUrls } from '../bundle.ts'
+import type { Bundle } from '../bundle.ts'
 import type { DoctorReport } from '../report.ts'
 import { EXAMINE_MS_MAX } from '../service.ts'
 import type { declareDoctor } from './declaration.ts'
@@ -27,7 +27,7 @@ interface Examination {
   connectors?: SizedConnector[] | undefined
 }
 
-const NO_ROUTE = 'it runs an older release, or its node.roles lacks "api"'
+const NO_ROUTE = 'its node.roles lacks "api"'
 
 export async function doctor(flags: DoctorFlags): Promise<number> {
   const path = flags.bundle
@@ -73,8 +73,7 @@ async function request(target: Target, flags: DoctorFlags): Promise<Examination>
   const call = { to: 'check the cluster', msMax: EXAMINE_MS_MAX + HTTP_MS_MAX, tokenHint }
   if (flags.bundle === undefined) return { report: await apiRequestTo(target, 'GET /doctor', call) }
   const bundle = await apiRequestTo(target, 'GET /doctor/bundle', { ...call, msMax: 2 * call.msMax })
-  // The node may run an older release.
-  return { report: bundle.report, bundle: withReducedUrls(bundle) }
+  return { report: bundle.report, bundle }
 }
 
 function save(path: string, bundle: Bundle): void {

@@ -13,7 +13,6 @@ import {
   type ListFlags,
   listDefinitions,
   PAGE_DEFINITIONS,
-  pageOrWholeList,
   requireChange,
   showDefinition,
   withListOptions,
@@ -155,10 +154,7 @@ function list(flags: ListFlags): Promise<number> {
     flags,
     async (scope) => {
       const request = { to: 'list groups', scope, query: { limit: PAGE_DEFINITIONS } }
-      const { items } = await apiList(flags, 'GET /declared-groups', request, {
-        items: 'groups',
-        send: pageOrWholeList,
-      })
+      const { items } = await apiList(flags, 'GET /declared-groups', request, { items: 'groups' })
       return { groups: items }
     },
     formatGroups,

@@ -62,15 +62,14 @@ async function check(flags: ShowFlags): Promise<Verdict> {
   return certificate === undefined ? result : { ...result, safe: false, certificate: certificate.message }
 }
 
-/** Reserves the stop. With a node of an older release, or a token that may only read, the check alone decides. */
+/** Reserves the stop. With a token that may only read, the check alone decides. */
 async function reserve(flags: ShowFlags, checked: StopCheck): Promise<StopCheck> {
   try {
     return await apiRequest(flags, 'POST /stop-reservation', { to: 'reserve the stop', msMax: RESERVE_MS_MAX })
   } catch (error) {
     const { status } = ((error as Error).cause ?? {}) as Partial<Problem>
-    if (status !== 403 && status !== 404) throw error
-    const cause = status === 403 ? 'the API token lacks the role operate' : 'the node runs an older release'
-    process.stderr.write(`The stop is not reserved, because ${cause}: stop one node at a time\n`)
+    if (status !== 403) throw error
+    process.stderr.write('The stop is not reserved, because the API token lacks the role operate: stop one node at a time\n')
     return checked
   }
 }

@@ -117,14 +117,14 @@ async function fetchStates(flags: ListFlags): Promise<Page> {
 }
 
 /**
- * Returns the cluster's time, from which the table computes durations. It falls back to the local clock, because a node
- * of an earlier release refuses the parameter `now`. JSON output has no durations, so it needs no request.
+ * Returns the cluster's time, from which the table computes durations.
+ * JSON output has no durations, so it needs no request.
  */
 async function fetchNowMs(flags: TenantFlags): Promise<number> {
   if (flags.json) return Date.now()
   const request = { to: "read the cluster's time", params: { tenant: flags.tenant }, query: { limit: 1, now: true } }
-  const page = await apiRequest(flags, 'GET /tenants/{tenant}/presence', request).catch(() => null)
-  return page?.nowMs ?? Date.now()
+  const page = await apiRequest(flags, 'GET /tenants/{tenant}/presence', request)
+  return page.nowMs ?? Date.now()
 }
 
 /**

@@ -57,7 +57,6 @@ export async function applyRules(path: string, flags: ApplyFlags): Promise<numbe
   return show(flags, { tenant, dryRun, changed, reordered, changes }, () => formatPlan(plan) + formatLine(summary))
 }
 
-/** A node of release 0.3.0 sends no warnings. */
 function describeAll(rule: string, warnings: readonly RuleWarning[] = []): string[] {
   return warnings.map((warning) => describeWarning(rule, warning))
 }

@@ -6,7 +6,6 @@ import {
   type ListFlags,
   listDefinitions,
   PAGE_DEFINITIONS,
-  pageOrWholeList,
   requireChange,
   showDefinition,
 } from '../../../command/definitions.ts'
@@ -58,7 +57,7 @@ function list(flags: ListFlags): Promise<number> {
     flags,
     async (scope) => {
       const request = { to: 'list streams', scope, query: { limit: PAGE_DEFINITIONS } }
-      const { items } = await apiList(flags, 'GET /streams', request, { items: 'streams', send: pageOrWholeList })
+      const { items } = await apiList(flags, 'GET /streams', request, { items: 'streams' })
       return { streams: items }
     },
     formatStreams,

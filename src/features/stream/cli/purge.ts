@@ -7,7 +7,7 @@ import { confirmLoss } from '../../../command/prompt.ts'
 import { printFailure } from '../../../command/report-error.ts'
 import { formatLine } from '../../../command/table.ts'
 import type { Flags } from './declaration.ts'
-import { needingRelease, type SelectionFlags, zoneOf } from './selection.ts'
+import { type SelectionFlags, zoneOf } from './selection.ts'
 import { formatContents, formatCount } from './tables.ts'
 import { formatInBothZones, lacksZone, ZONE_OPTION_ADVICE, zoneAdvice } from './times.ts'
 
@@ -20,10 +20,6 @@ const COUNT_STEPS_MAX = 5
 /** Deletes the selected messages. It first shows what they are, unless `--yes` is given and every time has a zone. */
 export async function purgeStream(name: string, flags: PurgeFlags): Promise<number> {
   const zone = zoneOf(flags)
-  return needingRelease(zone === undefined ? null : '--time-zone', () => purge(name, flags, zone))
-}
-
-async function purge(name: string, flags: PurgeFlags, zone: TimeZone | undefined): Promise<number> {
   const { tenant, filter = '#', from, to } = flags
   const timeZone = zone?.name
   if (!flags.yes) await confirmLoss(await describePurge(name, flags, zone))
@@ -64,17 +60,9 @@ async function countSelected(name: string, flags: SelectionFlags, timeZone: stri
     query: { filter, from, to, timeZone, after: '' },
     msMax: STEP_MS_MAX,
   })
-  try {
     for await (const step of steps) {
       messages += step.messages
       if (++count === COUNT_STEPS_MAX && step.next !== null) return `at least ${formatCount(messages)}`
     }
-  } catch (error) {
-    // A node of an earlier release cannot count.
-    const isUnknownRoute =
-      error instanceof CommandError && (error.cause as { status?: number } | undefined)?.status === 404
-    if (isUnknownRoute) return 'every message'
-    throw error
-  }
   return formatCount(messages)
 }

@@ -8,7 +8,7 @@ import { targetOf } from '../../../command/target.ts'
 import { CsvDialect } from '../../../stream/index.ts'
 import { printPages } from './print.ts'
 import { readFields } from './read-fields.ts'
-import { needingRelease, type ReadFlags, zoneOf } from './selection.ts'
+import { type ReadFlags, zoneOf } from './selection.ts'
 import { warnOfMissingZones, ZONE_OPTION_ADVICE } from './times.ts'
 
 type StreamMessage = Result<'GET /tenants/{tenant}/streams/{name}/messages'>['messages'][number]
@@ -25,11 +25,10 @@ export async function readStream(name: string, given: ReadFlags): Promise<number
   if (zone === undefined) warnOfMissingZones([given.from, given.to], ZONE_OPTION_ADVICE)
   const flags = zone === undefined ? given : { ...given, timeZone: zone.name }
   if ((flags.fields ?? flags.every) !== undefined) {
-    await needingRelease('--fields and --every', () => readFields(name, flags))
+    await readFields(name, flags)
   } else {
     const csv = flags.csv ? new CsvDialect(flags) : null
-    const print = () => printPages(pagesOf(name, flags, csv), csv?.header(CSV_COLUMNS) ?? '', flags.last !== undefined)
-    await needingRelease(zone === undefined ? null : '--time-zone', print)
+    await printPages(pagesOf(name, flags, csv), csv?.header(CSV_COLUMNS) ?? '', flags.last !== undefined)
   }
   return EXIT.ok
 }

@@ -47,8 +47,7 @@ async function tenants(flags: FlagsOf<typeof addTenantList>): Promise<number> {
 }
 
 export function formatTenants({ tenants: found, next, silent }: TenantList): string {
-  // An older node reports no state.
-  const rows = found.map(({ tenant, connections, sessions, retained, configured, state = 'active' }) => {
+  const rows = found.map(({ tenant, connections, sessions, retained, configured, state }) => {
     return [tenant, ...[connections, sessions, retained].map(String), configured ? 'own' : '-', state]
   })
   const counts = ['CONNECTIONS', 'STORED SESSIONS', 'RETAINED']

@@ -62,8 +62,7 @@ export function addSettings(program: Command, finish: Finish) {
 
 async function settings(tenant: string | null, flags: FlagsOf<typeof addSettings, 'list'>): Promise<number> {
   const list = await apiRequest(flags, 'GET /settings', { to: 'list settings', scope: tenant })
-  // A node of an earlier release sends no warnings.
-  printWarnings(list.warnings ?? [])
+  printWarnings(list.warnings)
   const shown = flags.changed
     ? list.settings.filter((setting) => !sameSetting(setting.value, setting.default))
     : list.settings

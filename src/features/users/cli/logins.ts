@@ -9,7 +9,7 @@ import { markStray } from '../../../domain/stray-characters.ts'
 
 const LISTED_ROLES_MAX = 20
 
-/** Whether the node reads the text before a `/` in a login as the tenant. Older nodes do not report it, and always do. */
+/** Whether the node reads the text before a `/` in a login as the tenant. */
 export async function readsTenantFromUser(flags: TenantFlags): Promise<boolean> {
   // A token that is restricted to a tenant can list only that tenant's users.
   const caller = await apiRequest(flags, 'GET /whoami', { to: 'identify the token' })
@@ -18,7 +18,7 @@ export async function readsTenantFromUser(flags: TenantFlags): Promise<boolean> 
     params: { tenant: caller.tenant ?? flags.tenant },
     query: { limit: 1 },
   })
-  return list.tenantFromUser ?? true
+  return list.tenantFromUser
 }
 
 /** Warns that a user without a role gets the default role, and names the others. Never rejects, because the user has already been created. */

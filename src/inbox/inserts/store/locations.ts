@@ -15,7 +15,7 @@ type Qos0Result =
   | 'queue'
   /** If none of these nodes can deliver a message, it is stored when `queue` is true and dropped otherwise. */
   | { type: 'online'; nodes: string[]; queue: boolean }
-  /** The result of a query with `others`, which older releases ignore. An element is null if another range stores it. */
+  /** The result of a query with `others`. An element is null if another range stores it. */
   | { type: 'locations'; locations: (Location | null)[] }
 
 export function locateAll(

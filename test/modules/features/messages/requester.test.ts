@@ -114,23 +114,3 @@ test('a request that a fenced node passes on is refused, and not published', () 
   expect(fail.mock.calls).toEqual([[refusal]])
 })
 
-test('a request skips the nodes of an older release', async () => {
-  const tried: string[] = []
-  const router = new RequestRouter({
-    requester: null,
-    clock: { now: () => 0 },
-    isEvicted: () => false,
-    registry: { instances: () => ['a', 'b'].map((id) => ({ id, node: id, weight: 1, draining: false })) as never },
-    peers: {
-      node: 'self' as never,
-      handleRequests: () => () => {},
-      request: (node, _channel, _request, _options, callback) => {
-        tried.push(node)
-        queueMicrotask(() => callback(new BrokerError('NOT_FOUND', 'This node has no handler'), null))
-        return { cancel() {} }
-      },
-    },
-  })
-  await expect(router.request(requestOf('a'), NEVER)).rejects.toThrow('of a release that supports requests')
-  expect(tried.sort()).toEqual(['a', 'b'])
-})

@@ -374,19 +374,3 @@ test('progress is shown only on a terminal, and is erased before rows enter a pi
   expect(linesOf(log.stdout)).toMatchObject([{ payload: 7.5 }])
 })
 
-test('a node of an earlier release is named as the cause', async () => {
-  // These are the responses of release fa4c17ad.
-  const api = await serve(({ url }, response) => {
-    const [status, detail] = url!.includes('/fields')
-      ? [404, `Unknown path "${url!.split('?')[0]}": see /api/docs`]
-      : [400, 'The query has an unknown field "timeZone": allowed fields are filter, from, to, after']
-    response.writeHead(status).end(JSON.stringify({ status, detail }))
-  })
-  const results = await Promise.all([
-    cli('read s --every 1h --csv', { api }),
-    cli('purge s --to 2025-01-01 --time-zone local --yes', { api }),
-    cli('read other --every 1h --csv'),
-  ])
-  const causes = ['release, which lacks --fields and --every', 'release, which lacks --time-zone', 'no stream named']
-  expect(results).toEqual(causes.map((cause) => ({ code: 1, stdout: '', stderr: expect.stringContaining(cause) })))
-})
