@@ -32,8 +32,6 @@ process.stdout.on('error', (error: NodeJS.ErrnoException) => {
 // A failure of standard error cannot be reported, and must not change the exit code.
 process.stderr.on('error', () => {})
 
-let exitCode = await run(process.argv.slice(2))
-// For compatibility with release 0.1, `npm run cluster` exits with code 1 on an invalid command line.
-if (exitCode === EXIT.usage && process.env.npm_lifecycle_event === 'cluster') exitCode = EXIT.failed
+const exitCode = await run(process.argv.slice(2))
 // Exit explicitly: after a shutdown timeout, open handles would keep the event loop running.
 exitAfterOutput(exitCode)

@@ -226,7 +226,6 @@ function applyMemoryPlan({ node, mqtt, store }: Config, machine: Machine, origin
   for (const key of ['processBytesMax', 'heldBytesMax', 'passwordHashesMax'] as const) {
     mqtt.limits[key] ??= plan[key]
   }
-  mqtt.limits.tlsProcessesMax ??= 0
   for (const key of ['cacheBytes', 'memtableBytes'] as const) {
     if ((origins.get(`store.${key}`) ?? 'default') === 'default') store[key] = plan[key]
   }

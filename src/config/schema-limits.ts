@@ -52,15 +52,6 @@ export const LIMIT_OPTIONS = {
     sentence:
       'Maximum concurrent TLS handshakes on each listener. Further connections wait. A slow handshake stops counting towards the limit after one second.',
   },
-  tlsProcessesMax: {
-    type: 'integer',
-    default: null,
-    absent: '0',
-    min: 0,
-    max: 16,
-    unit: 'count',
-    sentence: 'Has no effect. To spread TLS handshakes over several cores, set `node.workers`.',
-  },
   passwordHashesMax: {
     type: 'integer',
     default: null,

@@ -243,11 +243,10 @@ export type Config = Omit<Raw, 'mqtt' | 'node' | 'rpc' | 'connectors'> & {
     listeners: Record<string, ListenerConfig>
     limits: Omit<
       Raw['mqtt']['limits'],
-      'processBytesMax' | 'heldBytesMax' | 'tlsProcessesMax' | 'passwordHashesMax'
+      'processBytesMax' | 'heldBytesMax' | 'passwordHashesMax'
     > & {
       processBytesMax: number
       heldBytesMax: number
-      tlsProcessesMax: number
       passwordHashesMax: number
     }
     flapping: Raw['mqtt']['flapping']

@@ -77,9 +77,6 @@ function unusedOfNode({ api, node, store, cluster, rpc, mqtt, metrics }: Config)
   if (!node.roles.includes('mqtt')) {
     unused.push([under('mqtt', 'listeners', 'flapping'), 'because node.roles does not include mqtt'])
   } else if (!mqtt.flapping.enabled) unused.push([['mqtt.flapping'], 'without mqtt.flapping.enabled: true'])
-  if (mqtt.limits.tlsProcessesMax > 0) {
-    unused.push([['mqtt.limits.tlsProcessesMax'], 'since 0.6.0; node.workers spreads TLS handshakes over cores'])
-  }
   if (!mqtt.sys.enabled) unused.push([['mqtt.sys'], 'without mqtt.sys.enabled: true'])
   if (api.oidc.issuer === null) unused.push([['api.oidc'], 'without api.oidc.issuer'])
   if (metrics.influx.url === null) unused.push([['metrics.influx'], 'without metrics.influx.url'])

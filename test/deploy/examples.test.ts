@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { basename, dirname, join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { afterAll, afterEach, describe, expect, onTestFinished, test } from 'vitest'
 import { WORKERS_MAX } from '../../src/config/schema.ts'
 import { ANY_PORTS, endAll, runCli, spawnCommand } from '../modules/cli/run-cli.ts'
@@ -15,12 +15,10 @@ import {
   manifests,
   podEnvironment,
   removeWritten,
-  SECRETS,
-  seconds,
   textOf,
   writtenAs,
-  yamlOf,
 } from './examples.ts'
+import { hasHelm, render } from './helm.ts'
 
 afterEach(endAll)
 afterAll(removeWritten)
@@ -31,98 +29,9 @@ const FILLED = {
   'cluster-secret': 'gossip',
   'api-token': 'token',
 }
-const files: [string, () => string, Environment][] = [
-  ['docker', () => 'deploy/docker/flockmq.yml', SECRETS],
-  ['three-hosts', () => 'deploy/three-hosts/flockmq.yml', SECRETS],
-  ['kubernetes', kubernetesFile, podEnvironment(FILLED)],
-]
-
-describe.each(files)('the configuration of %s', (_name, fileOf, environment) => {
-  const check = async (env: Environment) => runCli(['config', 'check', '-c', fileOf(), '--no-files'], { env })
-
-  test('is valid with its secrets, and invalid without the cluster secret', async () => {
-    const secrets = { FLOCKMQ_CLUSTER_SECRET: 'c'.repeat(32), FLOCKMQ_API_TOKEN: 't'.repeat(32) }
-    expect(await check({ ...environment, ...secrets })).toMatchObject({ code: 0, stderr: '' })
-    const { FLOCKMQ_CLUSTER_SECRET: _, ...without } = environment
-    const refused = await check(without)
-    expect(refused.code).toBe(2)
-    expect(refused.stderr).toContain('cluster.secret')
-  })
-
-  test('describes three nodes that accept remote clients with passwords', () => {
-    const { cluster, mqtt, api, plugins, dist, inbox, retain } = configOf(fileOf(), environment)
-    expect(cluster).toMatchObject({ host: '0.0.0.0', expect: 3, insecure: false, secret: ['gossip'] })
-    expect(cluster.seeds.length).toBeGreaterThan(0)
-    expect(mqtt.listeners.tcp).toMatchObject({ enabled: true, host: '0.0.0.0' })
-    expect(api.token).toBe('token')
-    expect(plugins.auth).toBe('file')
-    expect([dist.replicas, inbox.replicas, retain.replicas]).toEqual([3, 3, 3])
-  })
-})
-
-test('the commented-out keys in the three-hosts example are valid', () => {
-  const text = textOf('three-hosts/flockmq.yml')
-  const taken = text.replaceAll(/^(\s+)#(\w+:|\s+\w+:)/gm, '$1$2')
-  expect(taken.match(/\n/g)).toHaveLength(text.match(/\n/g)!.length)
-  const file = writtenAs('taken.yml', taken)
-  const { node, mqtt } = configOf(file, SECRETS)
-  expect(node.zone).toBe('rack-1')
-  expect(mqtt.listeners.tls).toMatchObject({ type: 'tls', host: '0.0.0.0', port: 8883 })
-})
+const rendered = hasHelm || process.env.CI ? await render() : null
 
 describe('docker', () => {
-  const compose = yamlOf('docker/compose.yml')
-  const config = configOf('deploy/docker/flockmq.yml', SECRETS)
-  const nodes = Object.keys(compose.services).filter((name) => name.startsWith('node-'))
-
-  test('compose.yml, the seeds and haproxy.cfg name the same nodes', () => {
-    expect(nodes).toHaveLength(config.cluster.expect!)
-    expect(config.cluster.seeds).toEqual(nodes.map((name) => `${name}:${config.cluster.port}`))
-    const { tcp, ws } = config.mqtt.listeners
-    const servers = [...textOf('docker/haproxy.cfg').matchAll(/^ +server (\S+) (\S+) check$/gm)]
-    expect(servers.map(([, name, address]) => [name, address])).toEqual(
-      [tcp!, ws!].flatMap(({ port }) => nodes.map((name) => [name, `${name}:${port}`])),
-    )
-  })
-
-  test('HAProxy checks the API port, and sends the PROXY header that the listeners require', () => {
-    const defaults = textOf('docker/haproxy.cfg').match(/^ +default-server .*/gm)!
-    expect(defaults).toHaveLength(2)
-    for (const line of defaults) expect(line).toMatch(new RegExp(` port ${config.api.port} .*send-proxy-v2`))
-    for (const name of ['tcp', 'ws']) expect(config.mqtt.listeners[name]!.proxyProtocol).toBe('required')
-    const bound = [...textOf('docker/haproxy.cfg').matchAll(/^ +bind :(\d+)$/gm)].map(([, port]) => `${port}:${port}`)
-    expect(compose.services.haproxy.ports).toEqual(bound)
-  })
-
-  test('every mounted volume exists, and the manual shows how to set each secret', () => {
-    const guide = guideSection('The Compose file of earlier releases')
-    for (const name of nodes) {
-      const { environment, volumes, stop_grace_period: grace, read_only: readOnly } = compose.services[name]
-      expect(environment.FLOCKMQ_NODE_NAME).toBe(name)
-      for (const variable of Object.keys(SECRETS)) {
-        expect(environment[variable]).toContain(`\${${variable}:?`)
-        expect(guide).toContain(`${variable}=`)
-      }
-      expect(seconds(grace)).toBeGreaterThan(config.node.stopSecondsMax)
-      expect(readOnly).toBe(true)
-      for (const volume of volumes as string[]) {
-        const source = volume.split(':')[0]!
-        const made = existsSync(join('deploy/docker', source))
-        expect([source, made || Object.hasOwn(compose.volumes, source)]).toEqual([source, true])
-      }
-    }
-  })
-
-  test('the nodes see a replaced users file: it is in a mounted directory', () => {
-    const { path } = config.plugins.authFile
-    expect(guideSection('The Compose file of earlier releases')).toContain(`passwd ${basename(path!)}`)
-    for (const name of nodes) {
-      const targets = (compose.services[name].volumes as string[]).map((volume) => volume.split(':')[1])
-      expect(targets).toContain(dirname(path!))
-      expect(targets).not.toContain(path)
-    }
-  })
-
   test('the image copies only files that are in the build context, and exposes the configured ports', () => {
     const dockerfile = textOf('docker/Dockerfile')
     const ignored = readFileSync('.dockerignore', 'utf8').split('\n')
@@ -135,19 +44,38 @@ describe('docker', () => {
       .exec(dockerfile)![1]!
       .split(' ')
       .map((port) => Number.parseInt(port, 10))
-    expect([...new Set(exposed)].sort()).toEqual([...portsOf('deploy/docker/flockmq.yml', SECRETS), 8883])
+    expect([...new Set(exposed)].sort()).toEqual([...portsOf(null, {}), 8883])
     expect(dockerfile.lastIndexOf('\nUSER 1000:1000\n')).toBeGreaterThan(dockerfile.lastIndexOf('\nFROM '))
     expect(dockerfile).toContain('FLOCKMQ_DEFAULT_DATA=/var/lib/flockmq')
     expect(dockerfile).not.toMatch(/^RUN npm (ci|install)(?! .*--ignore-scripts)/m)
   })
 })
 
-describe('kubernetes', () => {
-  const all = manifests()
+describe.skipIf(rendered === null)('the chart with its default values (skipped without helm)', () => {
+  if (rendered === null) return test('is rendered')
+  const all = rendered
   const { spec } = all.get('StatefulSet/flockmq')
   const pod = spec.template.spec
   const container = pod.containers[0]
-  const config = configOf(kubernetesFile(), podEnvironment(FILLED))
+  const environment = podEnvironment(FILLED, all)
+  const config = configOf(kubernetesFile(all), environment)
+
+  test('its configuration is valid with its secrets, and invalid without the cluster secret', async () => {
+    const check = (env: Environment) => runCli(['config', 'check', '-c', kubernetesFile(all), '--no-files'], { env })
+    const secrets = { FLOCKMQ_CLUSTER_SECRET: 'c'.repeat(32), FLOCKMQ_API_TOKEN: 't'.repeat(32) }
+    expect(await check({ ...environment, ...secrets })).toMatchObject({ code: 0, stderr: '' })
+    const { FLOCKMQ_CLUSTER_SECRET: _, ...without } = environment
+    expect(await check(without)).toMatchObject({ code: 2, stderr: expect.stringContaining('cluster.secret') })
+  })
+
+  test('describes three nodes that accept remote clients with passwords', () => {
+    const { cluster, mqtt, api, plugins, dist, inbox, retain } = config
+    expect(cluster).toMatchObject({ host: '0.0.0.0', expect: 3, insecure: false, secret: ['gossip'] })
+    expect(mqtt.listeners.tcp).toMatchObject({ enabled: true, host: '0.0.0.0' })
+    expect(api.token).toBe('token')
+    expect(plugins.auth).toBe('file')
+    expect([dist.replicas, inbox.replicas, retain.replicas]).toEqual([3, 3, 3])
+  })
 
   test('every selector matches the pods', () => {
     const { labels } = spec.template.metadata
@@ -167,7 +95,7 @@ describe('kubernetes', () => {
   test('the container, the services and the network policy use the configured ports', () => {
     const ports = container.ports as Document[]
     const numbers = [...new Set(ports.map(({ containerPort }) => containerPort))].sort()
-    expect(numbers).toEqual(portsOf(kubernetesFile(), podEnvironment(FILLED)))
+    expect(numbers).toEqual(portsOf(kubernetesFile(all), environment))
     for (const service of services()) {
       for (const { port, targetPort, protocol } of service.spec.ports) {
         const target = ports.find(({ name }) => name === targetPort)
@@ -206,7 +134,7 @@ describe('kubernetes', () => {
     const users = volumes.get('secret').secret.items[0]
     expect(config.plugins.authFile.path).toBe(`${secret}/${users.path}`)
     const guide = guideSection('Installations without init')
-    expect(guide).toContain(`create secret generic ${volumes.get('secret').secret.secretName}`)
+    expect(all.has(`Secret/${volumes.get('secret').secret.secretName}`)).toBe(true)
     for (const key of [users.key, ...secretKeys()]) expect(guide).toContain(`${key}=`)
     expect(mounts.find(({ name }) => name === 'config').mountPath).toBe(container.args[2])
   })
@@ -252,7 +180,7 @@ describe('systemd', () => {
   const lines = (name: string) => [...unit.matchAll(new RegExp(`^${name}=(.*)$`, 'gm'))].map(([, value]) => value!)
 
   test('the stop timeouts exceed node.stopSecondsMax', () => {
-    const { node } = configOf('deploy/three-hosts/flockmq.yml', SECRETS)
+    const { node } = configOf(null, {})
     const waits = Number(/--timeout (\d+)$/.exec(lines('ExecStop')[0]!)![1])
     expect(waits).toBeGreaterThan(node.stopSecondsMax)
     expect(Number(lines('TimeoutStopSec')[0])).toBeGreaterThan(waits)
@@ -305,7 +233,7 @@ describe('systemd', () => {
 })
 
 /** All ports that a node with this configuration listens on. */
-function portsOf(file: string, environment: Environment): number[] {
+function portsOf(file: string | null, environment: Environment): number[] {
   const { mqtt, api, cluster, rpc } = configOf(file, environment)
   return [...Object.values(mqtt.listeners).map(({ port }) => port), api.port, cluster.port, rpc.port].sort()
 }

@@ -6,7 +6,6 @@ import { join, resolve } from 'node:path'
 import { parse, parseAllDocuments } from 'yaml'
 import { type Config, loadConfig } from '../../src/config/index.ts'
 
-/** The environment variables that every example requires. */
 export const SECRETS = { FLOCKMQ_CLUSTER_SECRET: 'gossip', FLOCKMQ_API_TOKEN: 'token' }
 
 export type Environment = Record<string, string>
@@ -29,7 +28,7 @@ export function guideSection(heading: string): string {
 export const yamlOf = (path: string): Document => parse(textOf(path), { merge: true })
 
 /** The Kubernetes manifests, keyed by `kind/name`. */
-export function manifests(text = textOf('kubernetes/flockmq.yml')): Map<string, Document> {
+export function manifests(text = textOf('kubernetes/tls/flockmq.yml')): Map<string, Document> {
   const documents = parseAllDocuments(text).map((document): Document => {
     if (document.errors.length > 0) throw document.errors[0]
     return document.toJS()
@@ -69,12 +68,12 @@ export function removeWritten(): void {
 }
 
 /** Writes the configuration from the Kubernetes ConfigMap to a temporary file and returns its path. */
-export function kubernetesFile(all = manifests()): string {
+export function kubernetesFile(all: Map<string, Document>): string {
   return writtenAs('kubernetes.yml', all.get('ConfigMap/flockmq').data['flockmq.yml'])
 }
 
 /** The environment of the StatefulSet's container. Values that Kubernetes would supply are taken from `filled`. */
-export function podEnvironment(filled: Environment, all = manifests()): Environment {
+export function podEnvironment(filled: Environment, all: Map<string, Document>): Environment {
   const container = all.get('StatefulSet/flockmq').spec.template.spec.containers[0]
   const entries = (container.env as Document[]).map(({ name, value, valueFrom }): [string, string] => {
     const source = valueFrom?.fieldRef?.fieldPath ?? valueFrom?.secretKeyRef?.key
@@ -84,7 +83,7 @@ export function podEnvironment(filled: Environment, all = manifests()): Environm
 }
 
 /** Loads a broker configuration, and throws if it is invalid. */
-export function configOf(file: string, environment: Environment): Config {
+export function configOf(file: string | null, environment: Environment): Config {
   const machine = { hostName: 'host', memoryBytes: 8 * 2 ** 30, cores: 4 }
   return loadConfig({ file, settings: [], environment, machine }).config
 }

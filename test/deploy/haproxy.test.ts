@@ -12,7 +12,8 @@ import { freePorts } from '../support/free-ports.ts'
 import type { NodeProcess } from '../support/node-process.ts'
 import { repeatIfAllowed } from '../support/repeat.ts'
 import { until } from '../support/wait.ts'
-import { SECRETS, textOf } from './examples.ts'
+import { composeHaproxy } from './balancers.ts'
+import { SECRETS } from './examples.ts'
 
 /** Debian installs haproxy in /usr/sbin, which is only on root's PATH. */
 const PATH = `${process.env.PATH}:/usr/sbin`
@@ -36,7 +37,7 @@ interface Behind {
   socket: string
 }
 
-describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (skipped without haproxy)', () => {
+describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/compose (skipped without haproxy)', () => {
   const fleet = new Fleet({ engine: 'auto', host: '127.0.0.1', env: SECRETS, token: SECRETS.FLOCKMQ_API_TOKEN })
   let behind: Behind
 
@@ -79,7 +80,7 @@ describe.skipIf(!hasHaproxy)('three nodes behind haproxy, as in deploy/docker (s
     const reasonCodes: number[] = []
     for (const each of clients) each.on('disconnect', ({ reasonCode }) => reasonCodes.push(reasonCode!))
 
-    // At least 12 clients at 3 a second outlast the two failed checks after which haproxy marks a server down.
+    // At least 12 clients at 3 a second and the notice outlast the three failed checks after which haproxy marks a server down.
     const api = ['--api', node.api]
     const drained = runCli(['drain', '--rate', '3', ...api], { env: SECRETS })
     await until(async () => (await stateOf(behind.socket, node.name)) === 'NOLB')
@@ -117,42 +118,30 @@ async function start(fleet: Fleet): Promise<Behind> {
   const users = join(folder, 'users.yml')
   const made = await runCli(['passwd', users, 'alice', '--stdin'], { input: 'secret\n' })
   expect(made).toMatchObject({ code: 0 })
-  const [port, wsPort] = await freePorts(2)
-  const set = [`plugins.authFile.path=${users}`, 'log.format=pretty', 'mqtt.listeners.ws.host=127.0.0.1']
-  const nodes = await fleet.addPeers(3, (i) => ({
-    name: `node-${i + 1}`,
-    set,
-    args: ['-c', 'deploy/docker/flockmq.yml'],
-  }))
+  const [port, apiPort] = await freePorts(2)
+  const set = ['plugins.auth=file', `plugins.authFile.path=${users}`, 'mqtt.listeners.tcp.proxyProtocol=required']
+  const nodes = await fleet.addPeers(3, (i) => ({ name: `node-${i + 1}`, set }))
   await fleet.startAll()
   // Wait for the nodes first, because HAProxy assumes that a node is up until its first health check.
   await fleet.ready()
   const socket = join(folder, 'haproxy.sock')
-  const haproxy = await startHaproxy({ folder, socket, port: port!, wsPort: wsPort!, nodes })
+  const haproxy = await startHaproxy({ folder, socket, port: port!, apiPort: apiPort!, nodes })
   for (const { name } of nodes) await until(async () => (await stateOf(socket, name)) === 'UP')
   return { nodes, haproxy, port: port!, socket }
 }
 
-/** Starts HAProxy with the example configuration, changing only the addresses and the connection limit. */
+/** Starts HAProxy with the example configuration, for nodes without TLS. */
 async function startHaproxy(given: {
   folder: string
   socket: string
   port: number
-  wsPort: number
+  apiPort: number
   nodes: readonly NodeProcess[]
 }): Promise<ChildProcess> {
-  const { folder, socket, port, wsPort, nodes } = given
-  let config = textOf('docker/haproxy.cfg')
-    .replace('    maxconn 100000', `    maxconn 200\n    stats socket ${socket}`)
-    .replace('bind :1883', `bind 127.0.0.1:${port}`)
-    .replace('bind :8083', `bind 127.0.0.1:${wsPort}`)
-    .replaceAll(' port 8091 ', ' ')
-  for (const node of nodes) {
-    const check = `check port ${node.port('api')}`
-    config = config
-      .replace(`${node.name}:1883 check`, `127.0.0.1:${node.mqttPort} ${check}`)
-      .replace(`${node.name}:8083 check`, `127.0.0.1:${node.port('ws')} ${check}`)
-  }
+  const { folder, socket, port, apiPort, nodes } = given
+  const config = composeHaproxy(nodes, port, apiPort)
+    .replace('maxconn 200', `maxconn 200\n    stats socket ${socket}`)
+    .replaceAll(' check-ssl verify none', '')
   const file = join(folder, 'haproxy.cfg')
   writeFileSync(file, config)
   const child = spawn('haproxy', ['-db', '-f', file], { stdio: 'ignore', env: { ...process.env, PATH } })

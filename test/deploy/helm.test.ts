@@ -89,13 +89,10 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
     expect(yamlOf('helm/flockmq/Chart.yaml').appVersion).toBe(JSON.parse(readFileSync('package.json', 'utf8')).version)
   })
 
-  test('by default renders the plain Kubernetes manifests and the Secrets', async () => {
-    const [rendered, plain] = [await render(), manifests()]
-    expect([...rendered.keys()].sort()).toEqual([...plain.keys(), 'Secret/flockmq', 'Secret/flockmq-users'].sort())
-    expect(configIn(rendered)).toEqual(configIn(plain))
-    plain.delete('ConfigMap/flockmq')
-    podOf(plain).spec.volumes.find(({ secret }: Document) => secret).secret.secretName = 'flockmq-users'
-    for (const [name, document] of plain) expect(rendered.get(name)).toMatchObject(document)
+  test('by default renders the resources of the plain manifests, with a users file', async () => {
+    const shared = [...manifests().keys()].filter((key) => key !== 'ConfigMap/flockmq-environment')
+    const own = ['ConfigMap/flockmq', 'Secret/flockmq', 'Secret/flockmq-users']
+    expect([...(await render()).keys()].sort()).toEqual([...shared, ...own].sort())
   })
 
   test.each([

@@ -1,6 +1,6 @@
-/** Upgrades installations from the released charts and manifests, which must keep their authentication and ports. */
+/** Upgrades installations from the released charts, which must keep their authentication and ports. */
 import { execFileSync } from 'node:child_process'
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs'
+import { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { afterAll, afterEach, describe, expect, test } from 'vitest'
@@ -37,8 +37,6 @@ function checkOut(release: Release): string {
   return root
 }
 
-const plainIn = (root: string): Manifests =>
-  new Map([...manifests(readFileSync(join(root, 'deploy/kubernetes/flockmq.yml'), 'utf8')), secret('flockmq')])
 const install = async (root: string, values: object): Promise<Manifests> =>
   new Map([...manifests(await helm(['template', 'flockmq', join(root, CHART)], values)), secret('mine')])
 
@@ -59,9 +57,6 @@ function accessOf(all: Manifests) {
 const canRun = process.platform === 'linux' && hasHelm && RELEASES.every(isInHistory)
 
 describe.skipIf(!canRun)('a released installation (skipped without helm or the history)', { timeout: 900_000 }, () => {
-  test.each(RELEASES)('from the manifests of %s keeps its access', (release) => {
-    expect(accessOf(plainIn('.'))).toEqual({ ...accessOf(plainIn(checkOut(release))), users })
-  })
 
   test.each(RELEASES.filter((each) => !isFirst(each)))('from the chart of %s keeps its access', async (release) => {
     const root = checkOut(release)
@@ -92,10 +87,7 @@ describe.skipIf(!canRun)('a released installation (skipped without helm or the h
     symlinkSync(released.program, join(directory, 'released/flockmq'))
     const path = await flockmqOnPath(directory)
     const installed = await install(released.root, { auth: { users } })
-    for (const [before, after] of [
-      [plainIn(released.root), plainIn('.')],
-      [installed, new Map([...installed, ...(await upgradeOver([...installed.values()], {}))])],
-    ] as const) {
+    const after = new Map([...installed, ...(await upgradeOver([...installed.values()], {}))])
       const [tcp, ws, api, cluster, rpc] = await freePorts(5)
       const ports = { MQTT_LISTENERS_TCP: tcp, MQTT_LISTENERS_WS: ws, API: api, CLUSTER: cluster, RPC: rpc }
       const variables = Object.entries(ports).map(([key, port]) => `FLOCKMQ_${key}_PORT=${port}`)
@@ -103,7 +95,7 @@ describe.skipIf(!canRun)('a released installation (skipped without helm or the h
       const ready = ({ ip }: Pod) => until(async () => (await fetch(`http://${ip}:${api}/readyz`)).ok)
       const urlOf = ({ ip }: Pod) => `mqtt://${ip}:${tcp}`
       const volumes = mkdtempSync(join(directory, 'pods-'))
-      const old = new Pods(before, volumes, join(directory, 'released') + delimiter + path, place).all
+      const old = new Pods(installed, volumes, join(directory, 'released') + delimiter + path, place).all
       const running = old.map((pod) => pod.start())
       await Promise.all(old.map(ready))
       await subscribeDevice(urlOf(old[0]!))
@@ -123,7 +115,5 @@ describe.skipIf(!canRun)('a released installation (skipped without helm or the h
         urlOf(old[0]!),
         old.map(({ name }) => name),
       )
-      await endAll()
-    }
   })
 })

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import { afterAll, describe, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { TABLE } from '../modules/telemetry/table.ts'
-import { configOf, type Document, removeWritten, SECRETS, textOf, writtenAs, yamlOf } from './examples.ts'
+import { configOf, type Document, removeWritten, textOf, writtenAs, yamlOf } from './examples.ts'
 
 afterAll(removeWritten)
 
@@ -69,8 +69,8 @@ test('every alert has a remedy and a test that fires it', () => {
   }
 })
 
-test('Prometheus scrapes the API port of the example nodes', () => {
-  const { api } = configOf('deploy/three-hosts/flockmq.yml', SECRETS)
+test('Prometheus scrapes the default API port', () => {
+  const { api } = configOf(null, {})
   const [{ static_configs: nodes }] = yamlOf('observability/prometheus.yml').scrape_configs
   for (const target of nodes[0].targets) expect(target).toMatch(new RegExp(`:${api.port}$`))
 })

@@ -55,7 +55,7 @@ describe.skipIf(process.platform !== 'linux')('.ci/release', () => {
     const { code, stderr } = await release(['v99.0.0', 'out', 'chart'])
     expect(code).toBe(2)
     const chart = ['version', 'appVersion'].map((key) => `${key} of deploy/helm/flockmq/Chart.yaml`)
-    for (const place of ['package.json', 'package-lock.json', ...chart, 'deploy/kubernetes/flockmq.yml']) {
+    for (const place of ['package.json', 'package-lock.json', ...chart, 'deploy/kubernetes/tls/flockmq.yml']) {
       expect(stderr).toContain(`  ${place}: ${VERSION}\n`)
     }
     expect(existsSync(path('out'))).toBe(false)

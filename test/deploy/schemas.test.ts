@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process'
 import { validate } from 'dockerfile-utils'
 import { afterAll, expect, test } from 'vitest'
-import { manifestErrors, manifests, removeWritten, SECRETS, textOf, writtenAs } from './examples.ts'
+import { manifestErrors, manifests, removeWritten, textOf, writtenAs } from './examples.ts'
 
 afterAll(removeWritten)
 
@@ -25,10 +25,9 @@ test.skipIf(!hasCompose)('compose accepts its file (skipped without docker-compo
   const validateCompose = (text: string) => {
     // Debian's docker-compose is too old to support the top-level `name` key.
     const file = writtenAs('compose.yml', text.replace(/^name: .*$/m, ''))
-    const env = { ...process.env, ...SECRETS }
-    return spawnSync('docker-compose', ['-f', file, 'config', '-q'], { encoding: 'utf8', env })
+    return spawnSync('docker-compose', ['-f', file, 'config', '-q'], { encoding: 'utf8' })
   }
-  const compose = textOf('docker/compose.yml')
+  const compose = textOf('compose/compose.yml')
   expect(validateCompose(compose)).toMatchObject({ status: 0 })
   expect(validateCompose(compose.replace('stop_grace_period', 'stop_grace')).stderr).toContain('stop_grace')
 })

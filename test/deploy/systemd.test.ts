@@ -104,9 +104,14 @@ describe.skipIf(process.platform !== 'linux')('the systemd recipe', { timeout: 6
   ])('a released installation whose file %s keeps its data and logins', async ([, data]) => {
     const [host] = await SystemdHost.open('alpha')
     await host.follow(INSTALL)
-    const config = parse(textOf('three-hosts/flockmq.yml').replaceAll('/etc/', `${host.root}/etc/`))
-    const alone = { node: { data: data && join(host.root, data) }, cluster: { name: config.cluster.name } }
-    host.write('/etc/flockmq/flockmq.yml', stringify({ ...config, ...alone }))
+    const config = {
+      node: { data: data && join(host.root, data) },
+      cluster: { name: 'production' },
+      mqtt: { listeners: { ws: { enabled: false } } },
+      plugins: { auth: 'file', authFile: { path: `${host.root}/etc/flockmq/users.yml` } },
+      log: { format: 'json' },
+    }
+    host.write('/etc/flockmq/flockmq.yml', stringify(config))
     host.useOwnPorts()
     host.write('/etc/flockmq/users.yml', await usersFile())
     host.write('/etc/flockmq/secrets.env', 'FLOCKMQ_API_TOKEN=admin-1b9d6bcd0bb5a1\n')

@@ -36,7 +36,7 @@ export function bystanderCommand(program: Command): void {
 async function measure(name: JobName, { connections, checkout, set }: Options): Promise<string[]> {
   const secure = await tlsListener()
   // An older checkout must close the TLS sockets on its own event loop too.
-  const settings = [...secure.set, 'mqtt.limits.tlsProcessesMax=0', ...set]
+  const settings = [...secure.set, ...set]
   const broker = await startBroker({ ...LOCAL_BROKER, name: 'flockmq', set: settings, checkout })
   const site: Site = { target: broker.target, tlsPort: secure.port, connections, checkout, stops: [] }
   let lost = 0

@@ -10,7 +10,6 @@ export class ListenerMetrics implements MetricSource {
   }
 
   collect(sink: MetricSink): void {
-    if (this.#listeners.some(({ certificates }) => certificates)) collectRetired(sink)
     for (const { name, counters, certificates } of this.#listeners) {
       certificates?.collect(sink)
       const labels = { listener: name }
@@ -53,13 +52,4 @@ export class ListenerMetrics implements MetricSource {
       }
     }
   }
-}
-
-/** Keeps the series that dashboards of older releases query. */
-function collectRetired(sink: MetricSink): void {
-  const help = 'Always 0: a node starts no TLS helper processes'
-  sink.gauge('flockmq_tls_processes', help, 0)
-  sink.gauge('flockmq_tls_process_connections', help, 0)
-  sink.counter('flockmq_tls_process_handovers_total', help, 0)
-  sink.counter('flockmq_tls_process_failures_total', help, 0)
 }

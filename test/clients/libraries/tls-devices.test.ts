@@ -139,15 +139,14 @@ async function ticketsFrom(issuer: number): Promise<(port: number, count: number
   }
 }
 
-test('the node of `init --tls` resumes TLS sessions after a restart, and ignores tlsProcessesMax', async () => {
+test('the node of `init --tls` resumes TLS sessions after a restart', async () => {
   await using(async (fleet) => {
-    await fleet.addSecured(1, () => ({ set: ['mqtt.limits.tlsProcessesMax=1'] }))
+    await fleet.addSecured(1)
     await fleet.startAll()
     const node = fleet.nodes[0]!
     const resumptions = await ticketsFrom(node.mqttPort)
     await node.restart('SIGKILL')
     expect(await resumptions(node.mqttPort, 80)).toBe(80)
-    await node.logged(/tlsProcessesMax: has no effect/)
   })
 })
 

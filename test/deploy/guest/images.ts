@@ -26,7 +26,7 @@ export async function buildImages(directory: string): Promise<void> {
   }
 
   try {
-    const [haproxy] = /haproxy:\d\S*/.exec(readFileSync('deploy/docker/compose.yml', 'utf8'))!
+    const [haproxy] = /haproxy:\d\S*/.exec(readFileSync('deploy/compose/compose.yml', 'utf8'))!
     await importRoot(installed('haproxy.tar'), archive('haproxy.tar', haproxy), ...HAPROXY)
     await importRoot(installed('pause.tar'), archive('pause.tar', 'pause:latest'), '--cmd=busybox sleep inf')
     await importRoot(installed('node.tar'), 'localhost/node')

@@ -60,10 +60,6 @@ test('the help lists the ports, and an invalid node count reports the valid rang
   expect(wrong.stderr).toContain(`from 1 to ${NODES_MAX}`)
 })
 
-test('npm run cluster exits with 1 on an invalid node count, as in release 0.1', async () => {
-  const wrong = await runCli(['cluster', '99'], { env: { npm_lifecycle_event: 'cluster' } })
-  expect(wrong).toMatchObject({ code: 1, stdout: '' })
-})
 
 test('the example commands quote a data directory with spaces', () => {
   const plans = planNodes({ nodes: 1, basePort: 1883, data: "/my data/it's", settings: [] })

@@ -97,12 +97,6 @@ test('without any input, every option has its default', () => {
   expect(new Set(origins.values())).toEqual(new Set(['default']))
 })
 
-test('the key of the removed TLS helpers is accepted, with a warning if it asks for some', () => {
-  const warningsOf = (value: number) =>
-    loadConfig({ file: null, settings: [`mqtt.limits.tlsProcessesMax=${value}`], environment: {}, machine }).warnings
-  expect(warningsOf(0)).toEqual([])
-  expect(warningsOf(2)).toEqual([expect.stringMatching(/tlsProcessesMax: has no effect .*node\.workers/)])
-})
 
 test('digits in the file are read as a string or a number, depending on the option', () => {
   const yaml = `node: { name: 007 }

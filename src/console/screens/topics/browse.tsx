@@ -24,7 +24,7 @@ export function Browse(): VNode {
   const { topic = '', wide } = useRoute().query
   // The time range and zone stay. The other parameters are about the previous topic.
   const select = (next: string) =>
-    next !== topic && setQuery({ topic: next, after: null, fields: null, field: null, compare: null, stream: null })
+    next !== topic && setQuery({ topic: next, after: null, fields: null, compare: null, stream: null })
   const layout = topic === '' ? '' : wide === undefined ? 'topics-selected' : 'topics-wide'
   return (
     <div class={`topics-browse ${layout}`}>

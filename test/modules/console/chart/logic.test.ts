@@ -188,15 +188,9 @@ test('a snapshot that follows its tail equals one query, although messages becom
 describe('fields', () => {
   test('nested numbers and bare numbers are found', () => {
     const found = findFields('{"ts":1,"a":{"b":[2]},"time":3,"x y":4,"s":"5","big":1e999}')
-    expect([...found]).toEqual([
-      ['ts', 'ts'],
-      ['a.b[0]', 'a.b.0'],
-      ['payload.time', 'time'],
-      ['payload["x y"]', 'x y'],
-      ['s', 's'],
-    ])
+    expect([...found]).toEqual(['ts', 'a.b[0]', 'payload.time', 'payload["x y"]', 's'])
     expect(defaultFields([...found.keys()])).toEqual(['a.b[0]', 'payload["x y"]'])
-    expect([...findFields(' -2.5\n')]).toEqual([['payload', 'value']])
+    expect([...findFields(' -2.5\n')]).toEqual(['payload'])
   })
 
   test('the node and the browser read a discovered name as the same path', async () => {
@@ -241,7 +235,7 @@ describe('fields', () => {
 describe('links', () => {
   test('topics with commas survive a link', () => {
     const topics = ['a/b', 'a/c,d', 'a/ ']
-    expect(parseChoice({ compare: topicsQuery(topics).compare! }, 'a/b', new Map()).topics).toEqual(topics)
+    expect(parseChoice({ compare: topicsQuery(topics).compare! }, 'a/b').topics).toEqual(topics)
   })
 
   test('invalid parts are named, and replaced by defaults', () => {
@@ -251,7 +245,7 @@ describe('links', () => {
       '“Mars/Base” is not a time zone.',
       '“constructor” is not a time range.',
     ])
-    const choice = parseChoice({ fields: 'a,b,c,d,e', compare: '1,2,3,4,5,6,x/+' }, 't', new Map())
+    const choice = parseChoice({ fields: 'a,b,c,d,e', compare: '1,2,3,4,5,6,x/+' }, 't')
     expect([choice.fields.length, choice.topics.length, choice.ignored.length]).toEqual([4, 6, 3])
   })
 

@@ -22,10 +22,10 @@ const BOOKKEEPING = /(^|[._])(ts|t|time|timestamp|id|seq|serial|version)$/i
 type Path = readonly (string | number)[]
 
 /**
- * Maps the name of each field that can be charted to its name in links of earlier releases, which joined the keys with
- * dots. Numbers come before states and quoted numbers. What may be an id is left out.
+ * Returns the names of the fields that can be charted. Numbers come before states and quoted numbers. What may be an id
+ * is left out.
  */
-export function findFields(payload: string): Map<string, string> {
+export function findFields(payload: string): Set<string> {
   const numbers: Path[] = []
   const others: Path[] = []
   const visit = (value: unknown, path: Path) => {
@@ -40,12 +40,12 @@ export function findFields(payload: string): Map<string, string> {
   const paths = [...numbers, ...others]
   const reader = new PayloadFields(paths.map((path) => path.map(String)))
   reader.load(payload)
-  const found = new Map<string, string>()
+  const found = new Set<string>()
   for (const [at, path] of paths.entries()) {
     const value = reader.value(at)
     const isQuantity = Number.isFinite(reader.number(at, true)) && !(typeof value === 'string' && mayBeId(value))
     const name = isQuantity ? nameOf(path) : null
-    if (name !== null) found.set(name, path.join('.') || 'value')
+    if (name !== null) found.add(name)
   }
   return found
 }

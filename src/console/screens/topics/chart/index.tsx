@@ -87,9 +87,9 @@ function Chart({ topic, title, history, live, isSampled, width }: ChartProps & {
   const [hasRows, setHasRows] = useState(false)
   const inRange = useStoredSample(stream, topic, hasRows && isValid && range.choice !== 'all' ? range.bounds : null)
   const known = useKnownFields(sample, live, inRange.data)
-  const { topics, ignored, ...choice } = parseChoice(query, topic, known)
+  const { topics, ignored, ...choice } = parseChoice(query, topic)
   const defaults = useRef<string[]>([])
-  if (defaults.current.length === 0) defaults.current = defaultFields([...known.keys()])
+  if (defaults.current.length === 0) defaults.current = defaultFields([...known])
   const chosen = choice.fields.length > 0 ? choice.fields : defaults.current
   // Until a number has been seen, the whole payload is counted. That also lets the user download a topic of texts.
   const fields = chosen.length > 0 ? chosen : [WHOLE_PAYLOAD]
@@ -158,7 +158,7 @@ function Chart({ topic, title, history, live, isSampled, width }: ChartProps & {
         </div>
         {stream && <CustomRange range={range} />}
         <div class="history-choices">
-          <FieldChoice fields={chosen} known={[...known.keys()]} />
+          <FieldChoice fields={chosen} known={[...known]} />
           {stream && <TopicChoice stream={stream} topics={topics} />}
         </div>
         {unrecorded.length > 0 && (
@@ -214,7 +214,6 @@ function Chart({ topic, title, history, live, isSampled, width }: ChartProps & {
 function resetView(): void {
   setQuery({
     fields: null,
-    field: null,
     compare: null,
     draw: null,
     range: null,

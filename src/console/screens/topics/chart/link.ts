@@ -24,12 +24,9 @@ interface Choice {
   ignored: string[]
 }
 
-/** @param known maps the discovered fields to their names in the parameter `field` of earlier releases */
-export function parseChoice(query: LinkQuery, topic: string, known: ReadonlyMap<string, string>): Choice {
+export function parseChoice(query: LinkQuery, topic: string): Choice {
   const ignored: string[] = []
-  const { field } = query
-  const earlier = field ? [[...known].find(([, name]) => name === field)?.[0] ?? field] : []
-  const fields = query.fields ? [...new Set(splitFields(query.fields))] : earlier
+  const fields = [...new Set(splitFields(query.fields ?? ''))]
   const compared = (query.compare ?? '').split(',').map((each) => each.replaceAll(COMMA, ','))
   const valid = compared.filter((each) => topicProblem(each) === null && !each.includes('\0'))
   const topics = [...new Set([topic, ...valid.filter((each) => each !== '')])]
@@ -42,7 +39,7 @@ export function parseChoice(query: LinkQuery, topic: string, known: ReadonlyMap<
 }
 
 export function fieldsQuery(fields: readonly string[]): Changes {
-  return { fields: fields.join(','), field: null }
+  return { fields: fields.join(',') }
 }
 
 export function topicsQuery([, ...compared]: readonly string[]): Changes {

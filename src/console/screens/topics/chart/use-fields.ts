@@ -31,14 +31,14 @@ export function useStoredSample(
 }
 
 /** Returns the fields as {@link findFields} does. A field stays known, and keeps its place, once it has been seen. */
-export function useKnownFields(...sources: (readonly Message[] | undefined)[]): ReadonlyMap<string, string> {
-  const { known, seen } = useRef({ known: new Map<string, string>(), seen: new WeakSet<Message>() }).current
+export function useKnownFields(...sources: (readonly Message[] | undefined)[]): ReadonlySet<string> {
+  const { known, seen } = useRef({ known: new Set<string>(), seen: new WeakSet<Message>() }).current
   return useMemo(() => {
     for (const message of sources.flatMap((messages) => messages ?? [])) {
       if (seen.has(message)) continue
       seen.add(message)
-      for (const [name, earlier] of findFields(message.payload ?? ''))
-        if (known.size < KNOWN_MAX) known.set(name, earlier)
+      for (const name of findFields(message.payload ?? ''))
+        if (known.size < KNOWN_MAX) known.add(name)
     }
     return known
   }, sources)
