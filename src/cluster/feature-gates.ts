@@ -18,7 +18,7 @@ export type GateRelease = (typeof GATE_RELEASES)[number]
 /**
  * Every feature gate, with the release that introduced it. A node declares all of them when it registers, and a gate
  * opens once every member has declared it. The names are stored, so none is ever renamed or removed.
- * A new gate needs a row here with the last release, and one in docs/feature-gates.md.
+ * A new gate needs a row here with the last release, and one in docs/upgrading.md.
  */
 export const FEATURE_GATES = {
   /** Followers truncate the log entries that every replica has. All releases support that, so no code reads this gate. */

@@ -241,10 +241,7 @@ export type Config = Omit<Raw, 'mqtt' | 'node' | 'rpc' | 'connectors'> & {
   rpc: Omit<Raw['rpc'], 'host'> & { host: string }
   mqtt: {
     listeners: Record<string, ListenerConfig>
-    limits: Omit<
-      Raw['mqtt']['limits'],
-      'processBytesMax' | 'heldBytesMax' | 'passwordHashesMax'
-    > & {
+    limits: Omit<Raw['mqtt']['limits'], 'processBytesMax' | 'heldBytesMax' | 'passwordHashesMax'> & {
       processBytesMax: number
       heldBytesMax: number
       passwordHashesMax: number

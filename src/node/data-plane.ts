@@ -170,8 +170,7 @@ export function startDataPlane(options: DataPlaneOptions): DataPlane {
 /** The nodes that a new subscription waits for. */
 function awaitedNodes({ peers, watchAlive }: Omit<OtherNodes, 'isSkipped'>, ranges: RangeLayer): OtherNodes {
   const isSkipped = (member: string): boolean =>
-    ranges.isWithdrawn?.(member) === true ||
-    ranges.readiness.isUnreachable?.(member) === true
+    ranges.isWithdrawn?.(member) === true || ranges.readiness.isUnreachable?.(member) === true
   return { peers, watchAlive, isSkipped }
 }
 

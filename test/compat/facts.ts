@@ -26,15 +26,6 @@ export function writeRecordedFacts(release: Release, all: Facts): void {
   writeFileSync(fixtureOf(release, FILE), lines.join(''))
 }
 
-/** Every fact that is in one of `all`. */
-export function unionOf(all: readonly Facts[]): Facts {
-  const union: Facts = new Map()
-  for (const [subject, facts] of all.flatMap((each) => [...each])) {
-    union.set(subject, [...new Set([...(union.get(subject) ?? []), ...facts])])
-  }
-  return union
-}
-
 /** The subjects that begin with `kind`, without that word. */
 export function ofKind(all: Facts, kind: string): Facts {
   const matching = [...all].filter(([subject]) => subject.startsWith(`${kind} `))

@@ -1,4 +1,4 @@
-/** The current build has everything that the releases offered to operators, scripts and plugins. */
+/** The current build has everything that the previous release offered to operators, scripts and plugins. */
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -6,13 +6,20 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { builtMain, builtTypes } from '../support/build.ts'
 import { killNodes } from '../support/node-process.ts'
 import { acceptedValues, connectorKeys, schemaKeys } from './config-keys.ts'
-import { type Facts, fieldsOf, missingFacts, ofKind, readRecordedFacts, unionOf } from './facts.ts'
+import { type Facts, fieldsOf, missingFacts, ofKind, readRecordedFacts } from './facts.ts'
 import { Installation } from './installation.ts'
 import { compilePlugin } from './plugin-types.ts'
 import { Probe } from './probe.ts'
 import { RELEASES } from './release.ts'
 
-const recorded = unionOf(RELEASES.map(readRecordedFacts))
+/** What the manual of the previous release showed as having no effect. CHANGELOG.md announces each removal. */
+const REMOVED = /tlsProcessesMax|^flockmq_tls_process/
+
+const recorded: Facts = new Map(
+  [...readRecordedFacts(RELEASES.at(-1)!)]
+    .filter(([subject]) => !REMOVED.test(subject))
+    .map(([subject, facts]) => [subject, facts.filter((fact) => !REMOVED.test(fact))]),
+)
 const current = new Installation('.')
 const scratch = mkdtempSync(join(tmpdir(), 'flockmq-compat-'))
 
@@ -22,7 +29,7 @@ afterAll(async () => {
   rmSync(scratch, { recursive: true, force: true })
 })
 
-describe('a node that is used as the releases were', () => {
+describe('a node that is used as the previous release was', () => {
   let facts: Facts
   beforeAll(async () => {
     facts = await new Probe(current, scratch, recorded).run(RELEASES.at(-1)!, recorded.get('events types')!)

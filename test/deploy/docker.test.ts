@@ -148,10 +148,10 @@ describe.skipIf(!canRun).each(RECIPES)('$start (skipped without root or haproxy)
 })
 
 test.skipIf(!canRun || !isInHistory('ed383d02'))(
-  'a Compose installation of 0.5.0 keeps its ports, authentication and data (skipped without root, haproxy or history)',
+  'a Compose installation of 0.5.0 keeps its ports, logins and data in a full stop (skipped without root, haproxy or history)',
   { tags: 'long' },
   async () => {
-    const { docker, home, run, follow } = await openMachine()
+    const { docker, home, run } = await openMachine()
     obtainRelease('ed383d02', undefined, home)
     const root = join(home, 'ed383d02')
     docker.image = { root, dockerfile: readFileSync(join(root, 'deploy/docker/Dockerfile'), 'utf8') }
@@ -164,7 +164,7 @@ test.skipIf(!canRun || !isInHistory('ed383d02'))(
       until docker compose exec node-1 flockmq status | grep 'tolerates  1'; do sleep 1; done`)
     const login = { username: 'alice', password: 'secret' }
     const session = { ...login, clientId: 'app', clean: false, properties: { sessionExpiryInterval: 86_400 } }
-    const url = `mqtt://127.0.0.1:${await docker.forward(1883)}`
+    let url = `mqtt://127.0.0.1:${await docker.forward(1883)}`
     const subscriber = await connectDevice(url, session)
     await repeatIfAllowed(() => subscriber.subscribeAsync('a', { qos: 1 }))
     await subscriber.endAsync()
@@ -172,10 +172,9 @@ test.skipIf(!canRun || !isInHistory('ed383d02'))(
     await repeatIfAllowed(() => publisher.publishAsync('a', 'queued', { qos: 1 }))
 
     docker.image = currentImage()
-    const files = ['compose.yml', 'flockmq.yml', 'haproxy.cfg'].map((name) => resolve('deploy/docker', name))
-    await run(shellLine(['cp', ...files, '.']))
-    await follow('The Compose file of earlier releases')
-    await run('docker compose up -d')
+    await run(`docker compose down && docker compose up -d
+      until docker compose exec node-1 flockmq status | grep 'tolerates  1'; do sleep 1; done`)
+    url = `mqtt://127.0.0.1:${await docker.forward(1883)}`
     await expect(connectDevice(url, {})).rejects.toMatchObject({ code: 0x87 })
     await expect(connectDevice(url, { ...login, password: 'wrong' })).rejects.toMatchObject({ code: 0x86 })
     await connectDevice(`ws://127.0.0.1:${await docker.forward(8083)}/mqtt`, login)

@@ -11,7 +11,9 @@ export async function upgradeOver(
   chart = CHART,
 ): Promise<Map<string, Document>> {
   const known = manifests(
-    ['tls/flockmq', 'zones', 'tls/backup', 'tls/maintenance'].map((name) => textOf(`kubernetes/${name}.yml`)).join('---\n'),
+    ['tls/flockmq', 'zones', 'tls/backup', 'tls/maintenance']
+      .map((name) => textOf(`kubernetes/${name}.yml`))
+      .join('---\n'),
   )
   const server = await mockApiServer([...known.values(), { apiVersion: 'v1', kind: 'Secret' }], [stored].flat())
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`

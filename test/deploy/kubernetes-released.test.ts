@@ -57,7 +57,6 @@ function accessOf(all: Manifests) {
 const canRun = process.platform === 'linux' && hasHelm && RELEASES.every(isInHistory)
 
 describe.skipIf(!canRun)('a released installation (skipped without helm or the history)', { timeout: 900_000 }, () => {
-
   test.each(RELEASES.filter((each) => !isFirst(each)))('from the chart of %s keeps its access', async (release) => {
     const root = checkOut(release)
     // `--reuse-values` renders the new templates with the defaults of the installed chart.
@@ -88,32 +87,30 @@ describe.skipIf(!canRun)('a released installation (skipped without helm or the h
     const path = await flockmqOnPath(directory)
     const installed = await install(released.root, { auth: { users } })
     const after = new Map([...installed, ...(await upgradeOver([...installed.values()], {}))])
-      const [tcp, ws, api, cluster, rpc] = await freePorts(5)
-      const ports = { MQTT_LISTENERS_TCP: tcp, MQTT_LISTENERS_WS: ws, API: api, CLUSTER: cluster, RPC: rpc }
-      const variables = Object.entries(ports).map(([key, port]) => `FLOCKMQ_${key}_PORT=${port}`)
-      const place = () => ({ prefix: ['env', ...variables, `FLOCKMQ_CLUSTER_SEEDS=flockmq-nodes:${cluster}`] })
-      const ready = ({ ip }: Pod) => until(async () => (await fetch(`http://${ip}:${api}/readyz`)).ok)
-      const urlOf = ({ ip }: Pod) => `mqtt://${ip}:${tcp}`
-      const volumes = mkdtempSync(join(directory, 'pods-'))
-      const old = new Pods(installed, volumes, join(directory, 'released') + delimiter + path, place).all
-      const running = old.map((pod) => pod.start())
-      await Promise.all(old.map(ready))
-      await subscribeDevice(urlOf(old[0]!))
+    const [tcp, ws, api, cluster, rpc] = await freePorts(5)
+    const ports = { MQTT_LISTENERS_TCP: tcp, MQTT_LISTENERS_WS: ws, API: api, CLUSTER: cluster, RPC: rpc }
+    const variables = Object.entries(ports).map(([key, port]) => `FLOCKMQ_${key}_PORT=${port}`)
+    const place = () => ({ prefix: ['env', ...variables, `FLOCKMQ_CLUSTER_SEEDS=flockmq-nodes:${cluster}`] })
+    const ready = ({ ip }: Pod) => until(async () => (await fetch(`http://${ip}:${api}/readyz`)).ok)
+    const urlOf = ({ ip }: Pod) => `mqtt://${ip}:${tcp}`
+    const volumes = mkdtempSync(join(directory, 'pods-'))
+    const old = new Pods(installed, volumes, join(directory, 'released') + delimiter + path, place).all
+    const running = old.map((pod) => pod.start())
+    await Promise.all(old.map(ready))
+    await subscribeDevice(urlOf(old[0]!))
 
-      for (const [i, pod] of new Pods(after, volumes, path, place).all.entries()) {
-        running[i]!.kill('SIGTERM')
-        await running[i]!.finished
-        pod.start()
-        await ready(pod)
-        await order(urlOf(pod), pod.name)
-        await expect(connect(urlOf(pod), { password: 'wrong' })).rejects.toMatchObject({ code: 0x86 })
-        await expect(connect(urlOf(pod), { username: '', password: '' })).rejects.toThrow(
-          /Not authorized|Bad User Name/,
-        )
-      }
-      await expectOrders(
-        urlOf(old[0]!),
-        old.map(({ name }) => name),
-      )
+    for (const [i, pod] of new Pods(after, volumes, path, place).all.entries()) {
+      running[i]!.kill('SIGTERM')
+      await running[i]!.finished
+      pod.start()
+      await ready(pod)
+      await order(urlOf(pod), pod.name)
+      await expect(connect(urlOf(pod), { password: 'wrong' })).rejects.toMatchObject({ code: 0x86 })
+      await expect(connect(urlOf(pod), { username: '', password: '' })).rejects.toThrow(/Not authorized|Bad User Name/)
+    }
+    await expectOrders(
+      urlOf(old[0]!),
+      old.map(({ name }) => name),
+    )
   })
 })

@@ -19,7 +19,7 @@ test('the promises link to every section of the exceptions', () => {
 })
 
 test('the promises take five minutes to read', () => {
-  const words = PAGE.replaceAll(/<a id=.*?<\/a>/g, '').match(/\S*\w\S*/g)!
+  const words = PAGE.match(/\S*\w\S*/g)!
   expect(words.length).toBeLessThanOrEqual(1200)
 })
 

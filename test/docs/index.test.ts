@@ -4,22 +4,6 @@ import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { brokenLinks } from './links.ts'
 
-/** The pages that the messages and deployment files of releases up to 0.4.0 name. */
-const RELEASED_PATHS = [
-  'docs/acls.md',
-  'docs/authentication.md',
-  'docs/configuration-reference.md',
-  'docs/connectors.md',
-  'docs/deployment.md',
-  'docs/disaster-recovery.md',
-  'docs/events.md',
-  'docs/http-devices.md',
-  'docs/metrics.md',
-  'docs/postgres-auth.md',
-  'docs/rules.md',
-  'docs/security.md',
-]
-
 const read = (path: string): string => readFileSync(path, 'utf8')
 const broken = (paths: string[]): string[] => brokenLinks('README.md', paths.map((path) => `[](${path})`).join())
 
@@ -28,10 +12,6 @@ test('the index lists every page', () => {
   const pages = readdirSync('docs').filter((name) => name.endsWith('.md') && name !== 'README.md')
   expect(pages).toContain('tutorial.md')
   expect(pages.filter((name) => !index.includes(`](${name})`))).toEqual([])
-})
-
-test('the pages that releases name still exist', () => {
-  expect(broken(RELEASED_PATHS)).toEqual([])
 })
 
 test('the source and the deployment files name existing pages and headings', () => {

@@ -1,13 +1,11 @@
 /** Follows the upgrade guide with one node. `test/compat/upgrade` upgrades clusters under load. */
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { GATE_RELEASES } from '../../src/cluster/feature-gates.ts'
 import { isInHistory, obtainRelease, RELEASES } from '../compat/release.ts'
 import { Terminal } from './run-page.ts'
 
 const page = readFileSync('docs/upgrading.md', 'utf8')
-/** The guide shows the gates of the release in its title, which are shut only on a node of an earlier release. */
-const PREVIOUS = RELEASES[GATE_RELEASES.findIndex((name) => page.startsWith(`# Upgrading to ${name}\n`)) - 1]!
+const PREVIOUS = RELEASES.at(-1)!
 
 test.runIf(isInHistory(PREVIOUS))(
   'the steps of the upgrade guide print what it shows (skipped without the git history)',

@@ -40,10 +40,7 @@ export const SESSION = object({
   inFlight: orNull('integer', 'Messages sent to the client and not fully acknowledged.'),
   bytesIn: orNull('integer', 'Bytes received on the current connection.'),
   bytesOut: orNull('integer', 'Bytes sent on the current connection.'),
-  messagesIn: orNull(
-    'integer',
-    'Messages received on the current connection. null while the client is offline.',
-  ),
+  messagesIn: orNull('integer', 'Messages received on the current connection. null while the client is offline.'),
   messagesOut: orNull('integer', 'Messages sent on the current connection. null while the client is offline.'),
   // Null if no loss is known and the stored queue could not be read.
   lost: orNull(
@@ -135,10 +132,7 @@ export const ALL_SUBSCRIPTIONS = object({
 })
 
 export const WILL = object({
-  known: field(
-    'boolean',
-    'Always true.',
-  ),
+  known: field('boolean', 'Always true.'),
   will: nullable(
     object({
       message: MESSAGE_OUTPUT,

@@ -76,7 +76,10 @@ export class RequestRouter {
     const chosen = rendezvous(instances, key)
     if (local !== null && (chosen === null || chosen.node === peers.node)) return local.request(request, signal)
     if (chosen === null)
-      throw new BrokerError('UNAVAILABLE', 'Cannot send the request: no node with the role "mqtt" is up and not draining')
+      throw new BrokerError(
+        'UNAVAILABLE',
+        'Cannot send the request: no node with the role "mqtt" is up and not draining',
+      )
     return await this.#forward(chosen.node, request, signal)
   }
 

@@ -174,7 +174,6 @@ const NO_ENTRIES = new Map<number, Outstanding>()
 const scratch = new Publication()
 const copier = new BurstCopier()
 
-
 export class Outbound {
   /** PUBLISH packets written, including retransmissions. */
   sentMessages = 0

@@ -5,7 +5,7 @@ import { findLosses } from './losses.ts'
 import { KNOWN_SCENARIOS, randomScenario } from './scenario.ts'
 
 const BASELINES = ['d8d05977', 'ed383d02', 'b25156fe', '6a84a155', '5243c3a9']
-/** Losses that docs/upgrading.md announces. Each is still compared with the other releases. */
+/** Losses that a release has announced. Each is still compared with the other releases. */
 const ANNOUNCED = [
   // A silent member that runs long jobs in parallel looks like one that would hold the backlog, and must state its window.
   { name: '69', release: 'b25156fe', measure: 'c1 timely' },

@@ -3,7 +3,7 @@ import { RELEASES, type Release } from '../release.ts'
 import { type Kind, REFUSED } from './readers.ts'
 
 interface Correction {
-  /** A text from the item of CHANGELOG.md, docs/upgrading.md or docs/upgrading-older.md that tells users about it. */
+  /** A text from the item of CHANGELOG.md or docs/upgrading.md that tells users about it. */
   documented: string
   releases: readonly Release[]
   kinds: readonly Kind[]
@@ -12,31 +12,10 @@ interface Correction {
   isRight(today: unknown, before: unknown): boolean
 }
 
+const PREVIOUS = RELEASES.at(-1)!
 const isRefused = (today: unknown) => today === REFUSED
 
 export const CORRECTIONS: readonly Correction[] = [
-  {
-    documented: 'An empty value for a numeric flag',
-    releases: ['a8d99db', '50485092'],
-    kinds: ['flag'],
-    input: / $/,
-    isRight: isRefused,
-  },
-  {
-    documented: 'such as `1M` for a duration, are refused',
-    releases: ['a8d99db', '50485092'],
-    kinds: ['flag'],
-    input: / (\d+\.000\D*|[\d._]+(M|m|Mb))$/,
-    isRight: isRefused,
-  },
-  {
-    documented: 'A point before a unit is a decimal point',
-    releases: ['68417114'],
-    kinds: ['config'],
-    input: /(retention|queue|backlog|Expiry)\S* [1-9]\d*\.\d{3} ?[a-z]+$/i,
-    // The records of fa4c17ad fix the exact values. A few milliseconds or kilobytes are below an option's minimum.
-    isRight: (today, before) => Number(today) <= Number(before) || (isRefused(today) && Number(before) <= 2_000_000),
-  },
   {
     documented: '`verify-ca` without `tls.ca` also verifies the host name',
     releases: ['fa4c17ad'],
@@ -80,43 +59,29 @@ export const CORRECTIONS: readonly Correction[] = [
     isRight: (today, before) => before === 'plain' && today === 'nothing',
   },
   {
-    documented: 'A `stream-offset` of 10 or 13 digits',
-    releases: ['fa4c17ad'],
-    kinds: ['offset'],
-    input: / 1796112000(000)?$/,
-    isRight: (today) => today === '2026-12-01T08:00:00.000Z',
-  },
-  {
-    documented: 'more than 5 s ahead',
-    releases: ['fa4c17ad'],
-    kinds: ['offset'],
-    input: /^persistent 2030-/,
-    isRight: isRefused,
-  },
-  {
     documented: 'A stream has no size limit',
-    releases: RELEASES.slice(RELEASES.indexOf('fa4c17ad')),
+    releases: [PREVIOUS],
     kinds: ['config', 'reload'],
     input: /retentionBytes ~?$/,
     isRight: (today) => today === null,
   },
   {
     documented: "A connector's backlog has no limit",
-    releases: RELEASES.slice(RELEASES.indexOf('50485092')),
+    releases: [PREVIOUS],
     kinds: ['config', 'reload'],
     input: /backlog\.(messages|bytes)Max ~?$/,
     isRight: (today) => today === 10 ** 9 || today === 2 ** 40,
   },
   {
     documented: 'The configuration refuses ambiguous values',
-    releases: RELEASES,
+    releases: [PREVIOUS],
     kinds: ['config', 'reload'],
     input: / (\d+\.000\D*|[\d._]+Mb|"86\.400")$|(Ms|Seconds\w*) [\d._]+M$|essagesMax [\d._]+m$/,
     isRight: isRefused,
   },
   {
     documented: 'must come to a whole number',
-    releases: RELEASES.slice(0, RELEASES.indexOf('fa4c17ad')),
+    releases: [PREVIOUS],
     kinds: ['config', 'reload'],
     input: /(retention|queue|backlog)\S* 1\.100(Mi|GiB|Ki)$|(Expiry|Retention)Seconds\w* 1\.(125m|1(00|25)m?s)$/,
     isRight: isRefused,

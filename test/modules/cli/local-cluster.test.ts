@@ -60,7 +60,6 @@ test('the help lists the ports, and an invalid node count reports the valid rang
   expect(wrong.stderr).toContain(`from 1 to ${NODES_MAX}`)
 })
 
-
 test('the example commands quote a data directory with spaces', () => {
   const plans = planNodes({ nodes: 1, basePort: 1883, data: "/my data/it's", settings: [] })
   expect(howToConnect(plans, 'flockmq').at(-1)).toBe("  flockmq members --data '/my data/it'\\''s/n1'")

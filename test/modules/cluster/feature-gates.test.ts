@@ -20,11 +20,10 @@ test.each<[GateRelease, string, number, string]>([
   expect(createHash('sha256').update(gates.join(' ')).digest('hex').slice(0, 12)).toBe(digest)
 })
 
-test('docs/feature-gates.md lists every gate under its release', () => {
-  const [, ...sections] = readFileSync('docs/feature-gates.md', 'utf8').split('\n## Since ')
-  const listed = sections.flatMap((section) => {
-    const release = section.slice(0, section.indexOf('\n')).replace(/^(early|late) (.*)/, '$2-$1')
-    return section.match(/(?<=^\| `)[^|]+(?=` \|)/gm)!.map((gate) => [gate, release])
-  })
-  expect(listed.sort()).toEqual(Object.entries(FEATURE_GATES).sort())
+test('docs/upgrading.md lists the gates of this release', () => {
+  const section = readFileSync('docs/upgrading.md', 'utf8')
+    .split('\n## ')
+    .find((text) => text.startsWith('Feature gates'))!
+  const own = Object.keys(FEATURE_GATES).filter((gate) => !gatesOfRelease('0.8.0').some((older) => older === gate))
+  expect(section.match(/(?<=^\| `)[^|]+(?=` \|)/gm)!.sort()).toEqual(own.sort())
 })

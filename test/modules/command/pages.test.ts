@@ -43,4 +43,3 @@ test('a page is fetched only when it is asked for, and a request with a body has
   for await (const { next } of apiPages(flags, 'POST /tenants/{tenant}/sessions/expire', first)) if (next === 'd') break
   expect(requests).toEqual(['{"idleSeconds":1}', '{"idleSeconds":1,"after":"b"}'])
 })
-

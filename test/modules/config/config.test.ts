@@ -97,7 +97,6 @@ test('without any input, every option has its default', () => {
   expect(new Set(origins.values())).toEqual(new Set(['default']))
 })
 
-
 test('digits in the file are read as a string or a number, depending on the option', () => {
   const yaml = `node: { name: 007 }
 api: { token: 12345678901234567890, port: 08091 }

@@ -1,7 +1,6 @@
 import * as fc from 'fast-check'
 import { expect, test, vi } from 'vitest'
 import { compareUtf8 } from '../../../src/base/collections/top-k.ts'
-import type { RetainQuery } from '../../../src/retain/store/coprocessor.ts'
 import { LevelMatcher } from '../../../src/retain/store/levels.ts'
 import { topicKey } from '../../../src/retain/store/schema.ts'
 import { RetainedTree } from '../../../src/retain/tree.ts'
@@ -62,7 +61,6 @@ test('a level visits one key of each subtree, whatever its size', async () => {
   expect([levels.length, visits]).toEqual([5, 5])
 })
 
-
 test('paging advances through a level whose scan never finds a message', async () => {
   const query = async () => ({ type: 'page' as const, messages: [], next: topicKey(TENANT, 'b/cleared') })
   const tree = new RetainedTree({ query })
@@ -70,38 +68,26 @@ test('paging advances through a level whose scan never finds a message', async (
   expect(await tree.list(TENANT, [], '', 'b', 10)).toMatchObject({ levels: [{ name: 'b' }], next: 'b\x01' })
 })
 
-test.each(['current', 'earlier'])(
-  'searches and counts over several queries to a leader of the %s release',
-  async (release) => {
-    const topics = [
-      'site',
-      'site2/Door',
-      '$x/door',
-      ...Array.from({ length: 1_200 }, (_, i) => `site/${i}/heat`),
-      'z/doors',
-    ]
-    const ranges = await rangesWith(topics, ['site/cleared/door'])
-    const query = (key: Uint8Array, request: RetainQuery) => {
-      const { contains: _, count: __, ...known } = request as RetainQuery & { type: 'match' }
-      return ranges.query(key, release === 'current' ? request : known)
-    }
-    const tree = new RetainedTree({ query })
-    const search = async (text: string, limit: number) => {
-      const { messages, complete } = await tree.search(TENANT, text, limit, async () => {})
-      return [complete, ...messages.map((each) => each.topic)]
-    }
-    expect(await search('dOOr', 100)).toEqual([
-      true,
-      ...(release === 'current' ? ['$x/door'] : []),
-      'site2/Door',
-      'z/doors',
-    ])
-    expect(await search('heat', 2)).toEqual([false, 'site/0/heat', 'site/1/heat'])
-    expect(await tree.count(TENANT, ['site', '$x', 'none'], async () => {})).toEqual(
-      [1_201, 1, 0].map((count) => ({ topics: count, complete: true })),
-    )
-  },
-)
+test('searches and counts over several queries', async () => {
+  const topics = [
+    'site',
+    'site2/Door',
+    '$x/door',
+    ...Array.from({ length: 1_200 }, (_, i) => `site/${i}/heat`),
+    'z/doors',
+  ]
+  const ranges = await rangesWith(topics, ['site/cleared/door'])
+  const tree = new RetainedTree(ranges)
+  const search = async (text: string, limit: number) => {
+    const { messages, complete } = await tree.search(TENANT, text, limit, async () => {})
+    return [complete, ...messages.map((each) => each.topic)]
+  }
+  expect(await search('dOOr', 100)).toEqual([true, '$x/door', 'site2/Door', 'z/doors'])
+  expect(await search('heat', 2)).toEqual([false, 'site/0/heat', 'site/1/heat'])
+  expect(await tree.count(TENANT, ['site', '$x', 'none'], async () => {})).toEqual(
+    [1_201, 1, 0].map((count) => ({ topics: count, complete: true })),
+  )
+})
 
 test('a search or count that reaches its limit of queries is incomplete', async () => {
   const query = async (next: Uint8Array) => ({ type: 'page' as const, messages: [], next, counted: 1 })

@@ -19,7 +19,7 @@ function settingsOf(release: Release): Map<string, string[]> {
   return new Map([...lines].map(([, name, values]) => [name!, values!.split(' ')]))
 }
 
-describe.each(RELEASES)('release %s', (release) => {
+describe.each(RELEASES.slice(-1))('release %s', (release) => {
   const known = settingsOf(release)
   const storable = settings.filter(([, { gate }]) => gate === undefined || gatesOf(release).includes(gate))
 

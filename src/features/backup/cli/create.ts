@@ -108,7 +108,8 @@ async function write(path: string, { format, flags, client, progress, signal }: 
   const header = { createdAtMs: Date.now(), source: `flockmq ${version()}`, tenant }
   const first = await client.read(null)
   const { origin } = first
-  const file = keep === undefined ? path : join(path, fileNameOf({ ...header, cluster: origin.id }, flags.history !== false))
+  const file =
+    keep === undefined ? path : join(path, fileNameOf({ ...header, cluster: origin.id }, flags.history !== false))
   let summary!: BackupSummary
   const chunks = assembleBackup({
     format,

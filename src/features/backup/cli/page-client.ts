@@ -111,7 +111,10 @@ export class PageClient {
       } = response.headers
       const timeMs = Number(time) || undefined
       if (typeof id !== 'string')
-        throw new CommandError(EXIT.failed, `The response of ${target.api} lacks the header ${ORIGIN_HEADERS.id}: check that no proxy removes it`)
+        throw new CommandError(
+          EXIT.failed,
+          `The response of ${target.api} lacks the header ${ORIGIN_HEADERS.id}: check that no proxy removes it`,
+        )
       return { ...decodePage(bytes), origin: { id, foundedMs: Number(founded) || 0, timeMs } }
     } finally {
       clearTimeout(timer)

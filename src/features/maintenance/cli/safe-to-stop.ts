@@ -69,7 +69,9 @@ async function reserve(flags: ShowFlags, checked: StopCheck): Promise<StopCheck>
   } catch (error) {
     const { status } = ((error as Error).cause ?? {}) as Partial<Problem>
     if (status !== 403) throw error
-    process.stderr.write('The stop is not reserved, because the API token lacks the role operate: stop one node at a time\n')
+    process.stderr.write(
+      'The stop is not reserved, because the API token lacks the role operate: stop one node at a time\n',
+    )
     return checked
   }
 }

@@ -1,6 +1,5 @@
 import type { TimeZone } from '../../../base/time/time-zone.ts'
 import { apiRequest } from '../../../command/api-client.ts'
-import { CommandError } from '../../../command/exit.ts'
 import { show } from '../../../command/output.ts'
 import { apiPages } from '../../../command/pages.ts'
 import { confirmLoss } from '../../../command/prompt.ts'
@@ -60,9 +59,9 @@ async function countSelected(name: string, flags: SelectionFlags, timeZone: stri
     query: { filter, from, to, timeZone, after: '' },
     msMax: STEP_MS_MAX,
   })
-    for await (const step of steps) {
-      messages += step.messages
-      if (++count === COUNT_STEPS_MAX && step.next !== null) return `at least ${formatCount(messages)}`
-    }
+  for await (const step of steps) {
+    messages += step.messages
+    if (++count === COUNT_STEPS_MAX && step.next !== null) return `at least ${formatCount(messages)}`
+  }
   return formatCount(messages)
 }

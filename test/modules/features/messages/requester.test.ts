@@ -113,4 +113,3 @@ test('a request that a fenced node passes on is refused, and not published', () 
   expect(request).toHaveBeenCalledOnce()
   expect(fail.mock.calls).toEqual([[refusal]])
 })
-

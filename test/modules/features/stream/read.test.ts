@@ -373,4 +373,3 @@ test('progress is shown only on a terminal, and is erased before rows enter a pi
   expect(log).toEqual({ code: 0, stdout: terminal.stdout, stderr: '' })
   expect(linesOf(log.stdout)).toMatchObject([{ payload: 7.5 }])
 })
-

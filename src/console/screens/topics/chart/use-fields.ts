@@ -37,8 +37,7 @@ export function useKnownFields(...sources: (readonly Message[] | undefined)[]): 
     for (const message of sources.flatMap((messages) => messages ?? [])) {
       if (seen.has(message)) continue
       seen.add(message)
-      for (const name of findFields(message.payload ?? ''))
-        if (known.size < KNOWN_MAX) known.add(name)
+      for (const name of findFields(message.payload ?? '')) if (known.size < KNOWN_MAX) known.add(name)
     }
     return known
   }, sources)
