@@ -1,6 +1,6 @@
 /**
  * Records the keys with which a data directory has been served with authentication, and refuses a configuration that
- * leaves one out. A key is never forgotten, and its value is never stored. Earlier releases ignore the file.
+ * leaves one out. A key is never forgotten, and its value is never stored.
  */
 import { renameSync } from 'node:fs'
 import { isAbsolute, join, resolve } from 'node:path'

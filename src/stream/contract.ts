@@ -79,7 +79,7 @@ export interface PartitionRead {
   reverse?: boolean
   /** Asks for each record's `stamp`. Only for a forward read. */
   stamps?: boolean
-  /** Marks a read for a backup, which the leader verifies with other replicas. An older release ignores it. */
+  /** Marks a read for a backup, which the leader verifies with other replicas. */
   isExport?: boolean
   messagesMax: number
   /** A page that is not empty may exceed this by one record. */

@@ -1,7 +1,7 @@
 /**
  * Records which users and roles `firstUser` has named, and which password it gave each user. A mark is written atomically
  * with its record and is never deleted. A marked record that is missing, or has another password, is therefore the
- * work of a command, whichever release ran it. Earlier releases ignore the marks.
+ * work of a command, whichever release ran it.
  *
  *     markers   first-user                           `listsNames` if the marks have been kept since this record was written
  *     markers   first-user/<table>/<tenant>/<name>   `password`: the digest of the hash that the file last gave a user

@@ -19,7 +19,7 @@ import type { SettingDifference } from '../../rpc/generated/node.ts'
 import { TOKENS_KEY, type TrustItem } from '../../runtime/trust/item.ts'
 import type { NodeStatus } from './node-service/status.ts'
 
-/** The prefix of the gossip keys, and of the keys of differences. Older releases relay them, and read none. */
+/** The prefix of the gossip keys, and of the keys of differences. */
 const PREFIX = 'trust/'
 const CHECK_MS = 1_000
 /** A difference is logged after this many checks, by when every node has polled its files. */

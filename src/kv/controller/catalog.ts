@@ -33,7 +33,7 @@ export interface Leaderless {
   gaps: KeySpaceName[]
 }
 
-/** The prefix of the gossip keys that advertise ranges without a leader. Older releases ignore these keys. */
+/** The prefix of the gossip keys that advertise ranges without a leader. */
 const LEADERLESS = 'leaderless/'
 /** If a range has no leader for longer than this, the cause is assumed to be more than an ordinary election. */
 const ELECTION_MS = 3_000

@@ -1,6 +1,6 @@
 import { jsonFields } from '../../base/text/json.ts'
 
-/** What a node gossips about its own faults. A node without faults, or of an older release, publishes no report. */
+/** What a node gossips about its own faults. A node without faults publishes no report. */
 export interface NodeReport {
   /**
    * True if a fault on the reporting node itself, rather than elsewhere in the cluster, keeps it from accepting any

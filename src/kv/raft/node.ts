@@ -302,7 +302,7 @@ export class RaftNode {
    * The leader is transferring leadership to this replica, which must now start an election. It must apply the newly
    * committed entries first, so the election starts in {@link ready}.
    *
-   * A stopping replica declines by sending the message back. A leader of an older release ignores that, and times out.
+   * A stopping replica declines by sending the message back.
    */
   #handleTimeoutNow(from: ReplicaId): void {
     const { id, term, leader, out } = this.#replica

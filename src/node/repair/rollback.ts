@@ -28,7 +28,7 @@ export interface RollbackReport {
   hasResumed: boolean
 }
 
-/** The gossip key of a {@link RollbackReport}. Older releases ignore it. */
+/** The gossip key of a {@link RollbackReport}. */
 const KEY = 'rollback'
 
 /**

@@ -13,7 +13,7 @@ export interface SavedState extends Persistent {
   clusterName: string
   /** True if the node has left its cluster permanently. Its id must not be used again. */
   left: boolean
-  /** The detected IP address at which another host has reached this node. Only a hint, which older releases ignore. */
+  /** The detected IP address at which another host has reached this node. Only a hint. */
   reachedIp?: string
 }
 

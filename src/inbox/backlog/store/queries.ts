@@ -10,7 +10,7 @@ import { isTransientMember } from '../../store/schema.ts'
 import type { BacklogResult, ProblemsResult, QueuesQuery } from '../types.ts'
 
 export const BACKLOG_QUERIES = {
-  /** Reads the size of a queue, and up to `membersMax` persistent members of a group. Older releases ignore `membersMax`. */
+  /** Reads the size of a queue, and up to `membersMax` persistent members of a group. */
   queue: { read: readSize },
 
   // The other queries need a node's index in memory, so the state machine has no result for them. `withBacklogQueries`

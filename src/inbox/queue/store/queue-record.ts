@@ -104,7 +104,7 @@ export interface QueueLoad {
   messages: number
   /** The used part of the message limit or of the byte limit, whichever is larger. */
   fill: number
-  /** The messages of a group that no member has. A leader of release 0.5.0 omits it. */
+  /** The messages of a group that no member has. */
   unassigned?: number
 }
 

@@ -39,7 +39,6 @@ export const SESSION_QUERIES = {
   filters: { read: readFilters },
 }
 
-/** Older releases ignore both options. */
 export interface HeadQuery {
   key: Uint8Array
   /** Responds `will-pending` for as long as the client's will is being published. */

@@ -1,6 +1,6 @@
 /**
  * The key spans whose old values still have to leave the disk. Each is recorded among the engine's internal keys, in the
- * batch that deletes the values, and stays until a pass of the reclaimer has removed them. Older releases ignore it.
+ * batch that deletes the values, and stays until a pass of the reclaimer has removed them.
  *
  *     'erase' id u64 BE -> index of the family in FAMILIES u8 | length of start u32 BE | start | end
  *
