@@ -15,7 +15,7 @@ cacheCompiledCode()
 const { EXIT, exitAfterOutput, run } = await import('./cli/index.ts')
 
 // The `flockmq` command starts through /bin/sh, which may drop environment variables with `-` or `.` in their names. To
-// preserve them, the launcher script (see .build.js) encodes them into a single variable. Restore them from it.
+// preserve them, deploy/package/launcher.sh encodes them into a single variable. Restore them from it.
 for (const entry of Buffer.from(process.env.LAUNCHER_FLOCKMQ_VARIABLES ?? '', 'base64')
   .toString()
   .split('\0')) {

@@ -7,7 +7,8 @@ WORKDIR /src
 COPY package.json package-lock.json ./
 # Every dependency ships its binaries in its package, so no install script needs to run.
 RUN npm ci --ignore-scripts
-COPY tsconfig.json .build.js ./
+COPY tsconfig.json ./
+COPY deploy/package deploy/package
 COPY src src
 RUN npm run build && npm prune --omit=dev --ignore-scripts
 

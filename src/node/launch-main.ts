@@ -1,4 +1,4 @@
-/** The launcher in .build.js runs this program before a node. Its last argument is the value of NODE_OPTIONS. */
+/** deploy/package/launcher.sh runs this program before a node. Its last argument is the value of NODE_OPTIONS. */
 import { cores } from '../process/cgroup.ts'
 import { memoryPlan } from '../process/memory-limits.ts'
 import { launchScript } from './launch-settings.ts'

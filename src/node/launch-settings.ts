@@ -26,7 +26,7 @@ export function markingThreadFlags(cores: number): string[] {
   return cores > 4 ? [] : [`--concurrent-marking-max-worker-num=${Math.max(1, Math.floor(cores) - 1)}`]
 }
 
-/** Returns the shell commands that the launcher in .build.js evaluates. Variables that are set keep their values. */
+/** Returns the shell commands that deploy/package/launcher.sh evaluates. Variables that are set keep their values. */
 export function launchScript(plan: MemoryPlan, nodeOptions: string, cores = Number.POSITIVE_INFINITY): string {
   const variables = Object.entries(plan.isTight ? TIGHT_MALLOC : plan.isSmall ? SMALL_MALLOC : {})
   return [

@@ -71,7 +71,7 @@ export function obtainRelease(
   if (hasPackagesOf(root)) symlinkSync(resolve('node_modules'), join(root, 'node_modules'))
   else run('npm', 'ci', '--ignore-scripts', '--include=dev', '--no-audit', '--no-fund')
   if (types) run('npm', 'run', 'build')
-  else run(process.execPath, '.build.js')
+  else run(process.execPath, ['.build.js', 'deploy/package/build.ts'].find((path) => existsSync(join(root, path)))!)
   return new Installation(root)
 }
 

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { NODE_FLAGS } from '../../deploy/node-flags.ts'
+import { NODE_ON_WINDOWS } from '../../deploy/package/launcher.ts'
 
 test.each([
   ['package.json', '"start": "\\"build/flockmq\\" start"'],
@@ -11,5 +12,5 @@ test.each([
 })
 
 test('the launcher for Windows has the flags of a large host', () => {
-  expect(readFileSync('.build.js', 'utf8')).toContain(NODE_FLAGS.join(' '))
+  expect(NODE_ON_WINDOWS).toBe(`node ${NODE_FLAGS.join(' ')}`)
 })

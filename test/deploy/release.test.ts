@@ -162,7 +162,7 @@ test('the workflow pushes both images under one tag, and only to a configured re
   expect(refused.code).not.toBe(0)
 })
 
-test('actionlint accepts every workflow, and shellcheck the release script and the hook', { tags: 'long' }, async ({
+test('actionlint accepts every workflow, and shellcheck the shell scripts', { tags: 'long' }, async ({
   skip,
 }) => {
   skip(skipsWithout('actionlint', 'shellcheck'))
@@ -170,6 +170,7 @@ test('actionlint accepts every workflow, and shellcheck the release script and t
   for (const command of [
     ['actionlint', ...filesIn('.github/workflows')],
     ['shellcheck', '.ci/release', 'deploy/certbot/deploy-hook'],
+    ['shellcheck', '--shell=sh', 'deploy/package/launcher.sh'],
   ]) {
     expect(await spawnCommand(command).finished).toEqual({ code: 0, stdout: '', stderr: '' })
   }

@@ -3,6 +3,7 @@ import { mkdirSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { until } from './wait.ts'
 
+const BUILD = 'deploy/package/build.ts'
 const MAIN = resolve('build/main.js')
 const TYPES = resolve('build/types/plugin/contract.d.ts')
 const LOCK = resolve('node_modules/.flockmq-build')
@@ -16,12 +17,12 @@ const current = new Set<string>()
  * `await builtMain()`. A lock ensures that only one test file builds.
  */
 export function builtMain(): Promise<string> {
-  return built(MAIN, ['.build.js'])
+  return built(MAIN, [BUILD])
 }
 
 /** Builds the type declarations that the package exports, if a source is newer. */
 export async function builtTypes(): Promise<void> {
-  await built(TYPES, ['.build.js', '--types'])
+  await built(TYPES, [BUILD, '--types'])
 }
 
 /** @param builder the Node.js arguments that build the program */

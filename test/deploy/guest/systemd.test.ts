@@ -17,7 +17,7 @@ import {
 } from './recipe.ts'
 import { GUEST_MS_MAX, onHost, skipsGuest } from './tools.ts'
 
-const SOURCES = ['package.json', 'package-lock.json', 'tsconfig.json', '.build.js', 'src', 'proto', 'conf', 'deploy']
+const SOURCES = ['package.json', 'package-lock.json', 'tsconfig.json', 'src', 'proto', 'conf', 'deploy']
 const UNTIL_READY = 'until flockmq status; do sleep 2; done'
 
 describe.skipIf(skipsGuest())('the systemd units', { timeout: GUEST_MS_MAX }, () => {

@@ -85,7 +85,7 @@ async function buildWithKind(): Promise<string> {
     await endAll()
     rmSync(root, { recursive: true, force: true })
   })
-  for (const name of ['src', 'proto', '.build.js', 'package.json', 'package-lock.json', 'tsconfig.json'])
+  for (const name of ['src', 'proto', 'deploy/package', 'package.json', 'package-lock.json', 'tsconfig.json'])
     cpSync(name, join(root, name), { recursive: true })
   symlinkSync(resolve('node_modules'), join(root, 'node_modules'))
   const folder = join(root, 'src/connectors')
@@ -96,7 +96,7 @@ async function buildWithKind(): Promise<string> {
   writeFileSync(join(folder, 'kinds.ts'), `import { TABLE_KIND } from './table/kind.ts'\n${registered}`)
   const gates = join(root, 'src/cluster/feature-gates.ts')
   writeFileSync(gates, readFileSync(gates, 'utf8').replace('FEATURE_GATES = {', "$& 'table-connector': '0.5.0',"))
-  await promisify(execFile)(process.execPath, ['.build.js'], { cwd: root })
+  await promisify(execFile)(process.execPath, ['deploy/package/build.ts'], { cwd: root })
   return root
 }
 
