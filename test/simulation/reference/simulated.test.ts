@@ -3,6 +3,7 @@ import { gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
 import { THRESHOLD_DEFAULTS } from '../../../src/domain/thresholds.ts'
 import { Receipts } from '../../../src/mqtt/forward/receipts.ts'
 import { CleanBroadcasts } from '../../../src/mqtt/routing/broadcast/clean-broadcasts.ts'
+import { RUNS_LONG_TESTS } from '../../suite/long.ts'
 import { onCommand } from '../world/bugs.ts'
 import type { Feature } from './generate.ts'
 import { HARD_PROGRAMS } from './hard-programs.ts'
@@ -26,6 +27,7 @@ const SEEDS: [seed: number, features: Feature[]][] = [
 const PROGRAMS = 20
 /** Each run of a program has another timing. */
 const TRIES = 10
+const HARD_PROGRAM_TRIES = RUNS_LONG_TESTS ? TRIES : 5
 
 /** Random programs cross `groupQos0HoldMsMax`, `sessionLookupsMax` and `receiptMsMax` too rarely for these few seeds. */
 const RARE_PATHS = [
@@ -74,7 +76,7 @@ test.each(HARD_PROGRAMS.map(({ kind, cause, program }) => [kind, cause, program]
   async (_kind, _cause, program) => {
     const given = parseCase(program)
     const outcome = await using(SIMULATED, given.shape, 1, (target) =>
-      provoke(SIMULATED, target, given, () => true, TRIES),
+      provoke(SIMULATED, target, given, () => true, HARD_PROGRAM_TRIES),
     )
     expect(outcome?.differences).toBeUndefined()
   },

@@ -1,5 +1,6 @@
 /** A persistent session's SUBSCRIBE whose retained messages take long, because its client is slow or reconnects. */
 import { beforeAll, describe, expect, test } from 'vitest'
+import { fewerInCi } from '../../suite/long.ts'
 import type { TenantId } from '../../../src/domain/ids.ts'
 import { ConsumerTrial } from './consumer-trial.ts'
 import { connected, numbers, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
@@ -156,32 +157,38 @@ test('each connection gets the retained messages again, until one has acknowledg
   expect(got[3]).toEqual([])
 })
 
-test.each([
+/** The first four cases have every pair of values. */
+const SECOND_SUBSCRIBES = [
   { unsubscribes: true, rh: 0 },
-  { unsubscribes: true, rh: 1 },
-  { unsubscribes: false, rh: 0 },
   { unsubscribes: false, rh: 1 },
-  { unsubscribes: true, rh: 0, isCut: true },
   { unsubscribes: true, rh: 1, isCut: true },
   { unsubscribes: false, rh: 0, isCut: true },
+  { unsubscribes: true, rh: 1 },
+  { unsubscribes: false, rh: 0 },
+  { unsubscribes: true, rh: 0, isCut: true },
   { unsubscribes: false, rh: 1, isCut: true },
-])('a reconnect skips no retained message after a second SUBSCRIBE: %j', async ({ unsubscribes, rh, isCut }) => {
-  const trial = await ConsumerTrial.start(1, { queueMessagesMax: 200 })
-  const { topics } = await retainStates(trial)
-  const first = await resume(trial, 100)
-  await trial.it.world.resolve(first.subscribe('state/#', 1))
-  await trial.wait(3_000)
-  if (unsubscribes) first.send({ cmd: 'unsubscribe', messageId: 999, unsubscriptions: ['state/#'] })
-  if (!isCut) await trial.wait(500)
-  first.send({ cmd: 'subscribe', messageId: 1_000, subscriptions: [{ topic: 'state/#', qos: 1, rh }] })
-  // Otherwise the connection ends before its SUBACK.
-  if (!isCut) await trial.wait(3_000)
-  first.leave('disconnect')
-  await trial.wait(500)
-  const second = await resume(trial)
-  await trial.wait(10_000)
-  expect([...new Set(second.got)].sort()).toEqual(topics)
-})
+]
+
+test.each(fewerInCi(SECOND_SUBSCRIBES, 4))(
+  'a reconnect skips no retained message after a second SUBSCRIBE: %j',
+  async ({ unsubscribes, rh, isCut }) => {
+    const trial = await ConsumerTrial.start(1, { queueMessagesMax: 200 })
+    const { topics } = await retainStates(trial)
+    const first = await resume(trial, 100)
+    await trial.it.world.resolve(first.subscribe('state/#', 1))
+    await trial.wait(3_000)
+    if (unsubscribes) first.send({ cmd: 'unsubscribe', messageId: 999, unsubscriptions: ['state/#'] })
+    if (!isCut) await trial.wait(500)
+    first.send({ cmd: 'subscribe', messageId: 1_000, subscriptions: [{ topic: 'state/#', qos: 1, rh }] })
+    // Otherwise the connection ends before its SUBACK.
+    if (!isCut) await trial.wait(3_000)
+    first.leave('disconnect')
+    await trial.wait(500)
+    const second = await resume(trial)
+    await trial.wait(10_000)
+    expect([...new Set(second.got)].sort()).toEqual(topics)
+  },
+)
 
 test('a resumed session that repeats its SUBSCRIBE, adds Retain Handling 1 and leaves gets all retained messages', async () => {
   const trial = await ConsumerTrial.start()
