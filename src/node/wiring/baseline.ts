@@ -77,10 +77,11 @@ export class Baseline {
   }
 
   #describe(state: MetaState): string {
-    const names = [...state.members.values()]
+    const lacking = [...state.members.values()]
       .filter(({ features }) => this.#gates.some((gate) => !features.includes(gate)))
-      .map(({ host }) => this.#parts.cluster.nameOf(host) ?? host)
-      .sort()
+      // A worker, NODE/INDEX, starts and is removed with its node.
+      .map(({ host }) => this.#parts.cluster.nameOf(host)?.replace(/\/\d+$/, '') ?? host)
+    const names = [...new Set(lacking)].sort()
     const more = names.length > NAMES_SHOWN_MAX ? ` and ${names.length - NAMES_SHOWN_MAX} more` : ''
     const sentences = [`Refusing clients until the feature gates of ${OLDEST_PEER} are open.`]
     if (names.length > 0)
