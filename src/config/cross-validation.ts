@@ -25,6 +25,7 @@ import {
 } from '../stream/index.ts'
 import { listenerProviders, usesAuth } from './auth-providers.ts'
 import { checkClientCertificates } from './client-certificates.ts'
+import { findPortConflicts, tcpEndpoints } from './port-conflicts.ts'
 import type { Config, ListenerConfig } from './schema.ts'
 import { checkConfiguredRoles } from './schema-roles.ts'
 import { splitSecrets } from './secret-list.ts'
@@ -280,23 +281,13 @@ function checkUrls(config: Config): string[] {
 }
 
 function checkAddresses(config: Config, listeners: [string, ListenerConfig][]): string[] {
-  const problems: string[] = []
-  const taken = new Map<string, string>()
-  for (const name of ['api', 'cluster', 'rpc'] as const) {
-    const { host, port } = config[name]
-    if (port === 0) continue
-    const address = `${host}:${port}`
-    const other = taken.get(address)
-    if (other) problems.push(`${name}.port: ${address} is also used by ${other}; choose another port`)
-    else taken.set(address, `${name}.port`)
-  }
-  for (const [name, listener] of listeners) {
+  const problems = findPortConflicts(tcpEndpoints(config))
+  const taken = new Map<string | null, string>()
+  for (const [name, { type, path }] of listeners) {
+    if (type !== 'unix') continue
     const key = `mqtt.listeners.${name}`
-    const address = listener.type === 'unix' ? `unix:${listener.path}` : `${listener.host}:${listener.port}`
-    if (listener.type !== 'unix' && listener.port === 0) continue
-    const other = taken.get(address)
-    if (other) problems.push(`${key}: ${address} is also used by ${other}; choose another port`)
-    else taken.set(address, key)
+    const other = taken.getOrInsert(path, key)
+    if (other !== key) problems.push(`${key}: unix:${path} is also used by ${other}; choose another path`)
   }
   return problems
 }

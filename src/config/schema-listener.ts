@@ -15,6 +15,11 @@ export const LISTENER_OPTIONS = {
       'Transport of the listener. With http and https, devices publish by POST instead of MQTT (docs/http-devices.md).',
   },
   host: { type: 'string', default: '127.0.0.1', sentence: 'Address to listen on; 0.0.0.0 or :: for all.' },
+  ipv6Only: {
+    type: 'boolean',
+    default: false,
+    sentence: 'Keeps the host :: from also accepting IPv4, so that another listener can have the same port for IPv4.',
+  },
   port: {
     type: 'integer',
     default: null,
@@ -83,6 +88,12 @@ export const LISTENER_OPTIONS = {
     combinable: true,
     sentence:
       "Authentication and authorization provider of this listener: 'none', 'builtin', 'file', 'jwt', 'http', 'postgres', a list such as [builtin, jwt], or a module. Its options are under `plugins`.",
+  },
+  clientIdFromUser: {
+    type: 'boolean',
+    equalOn: ['mqtt'],
+    default: false,
+    sentence: 'Replaces each client id with the name of the user, without its tenant. Anonymous clients are refused.',
   },
   authFile: {
     type: 'group',

@@ -162,6 +162,7 @@ function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, Listen
       unused.push([keys, `on a listener of type ${type}`])
     }
     if (!servesHttp(type)) unused.push([under(key, 'publishByGet'), `on a listener of type ${type}`])
+    if (!listener.host.includes(':')) unused.push([under(key, 'ipv6Only'), 'without an IPv6 host'])
     if (type === 'unix') unused.push([under(key, 'host', 'port'), 'on a listener of type unix'])
     if (connectionsMax !== null && connectionsMax > mqtt.limits.connectionsMax) {
       unused.push([under(key, 'connectionsMax'), `above mqtt.limits.connectionsMax (${mqtt.limits.connectionsMax})`])

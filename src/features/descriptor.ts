@@ -120,6 +120,8 @@ export interface FeatureContext {
   /** The key spaces whose bytes are billed. A feature adds its own when it opens. */
   rangeBytes: Map<KeySpaceName, RangeBytes>
   usage: UsageOptions
+  /** Maximum tenants with a metric label of their own. */
+  labelsMax: number
   bans?: BanList | undefined
 }
 

@@ -146,6 +146,11 @@ export interface InboxStats {
   attached: number
   queuedMessages: number
   queuedBytes: number
+  subscriptions: number
+  /** Memberships of persistent sessions in shared subscriptions. */
+  members: number
+  /** Persistent sessions that have expired while this node led their range. */
+  expired: number
   inserts: number
   drops: number
   willsFired: number

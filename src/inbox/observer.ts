@@ -67,6 +67,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
   #inserts = 0
   #drops = 0
   #wills = 0
+  #expired = 0
   readonly #log: Logger
   readonly #scheduleScan: ScheduleScan
   /** The ranges that are open on this node, by id. */
@@ -278,12 +279,15 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
    * counted in the background.
    */
   stats(led?: ReadonlySet<string>): StoredStats {
-    const { sessions, attached, messages, bytes } = this.stored.sum(led)
+    const { sessions, attached, messages, bytes, subscriptions, members } = this.stored.sum(led)
     return {
       sessions,
       attached,
       queuedMessages: messages,
       queuedBytes: bytes,
+      subscriptions,
+      members,
+      expired: this.#expired,
       inserts: this.#inserts,
       drops: this.#drops,
       willsFired: this.#wills,
@@ -477,6 +481,7 @@ export class InboxObserver implements RangeObserver<Effect>, ObservedHolders {
     this.#inserts += effect.inserts
     this.#drops += effect.drops
     this.#wills += effect.wills
+    this.#expired += effect.expired
   }
 }
 

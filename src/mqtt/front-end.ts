@@ -127,6 +127,7 @@ export class MqttServer implements MetricSource {
       handshakeTimeoutMs: this.#options.connectTimeoutMs,
       handshakesMax: this.#options.handshakesMax,
       ticketSecrets: ticketSecrets === undefined ? [] : await ticketSecrets(),
+      callerMemory: this.#parts.callerMemory,
       handoff: this.#parts.handoff,
       certificatesInUse: this.#parts.certificatesInUse,
       // While connections wait for admission, a new one only joins them, which is cheap.
@@ -223,6 +224,11 @@ export class MqttServer implements MetricSource {
   /** Number of connections, including closed ones whose session is not yet marked as offline. */
   get connections(): number {
     return this.#connections.size
+  }
+
+  /** Number of sockets that the listeners have accepted. A node's main process also counts those of its workers. */
+  get acceptedSockets(): number {
+    return this.#listeners.reduce((sum, { counters }) => sum + counters.accepted, 0)
   }
 
   /** Returns a notice while the server is overloaded. It stays ready, because it serves its clients. */

@@ -1,6 +1,6 @@
 import type { BanList, ClientAuth } from '../auth/index.ts'
 import type { Logger } from '../base/logging.ts'
-import type { MetricSink, MetricSource } from '../base/metrics.ts'
+import type { MetricSource } from '../base/metrics.ts'
 import { Scheduler } from '../base/scheduling/scheduler.ts'
 import { civilNow } from '../base/time/civil-time.ts'
 import { type Clock, type Random, within } from '../base/time/clock.ts'
@@ -251,6 +251,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
       ['retain', retain.bytes],
     ]),
     usage: options.usage ?? DEFAULT_USAGE,
+    labelsMax: options.labelsMax ?? METRICS_OPTIONS.tenantsMax.default,
     quotas: table.quotas,
     ceilings,
     bans: options.bans,
@@ -258,12 +259,26 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
     ledIds: (keySpace) => idsOf(ranges, keySpace),
   }
   const running = FEATURES.map((feature) => feature.open(context))
-  return { dist, inbox, retain, running, meter: context.meter, table, delay, barriers, ceilings }
+  return {
+    dist,
+    inbox,
+    retain,
+    running,
+    meter: context.meter,
+    labelsMax: context.labelsMax,
+    table,
+    delay,
+    barriers,
+    ceilings,
+  }
 }
 
 function serveOn(ranges: RangeLayer, options: ScheduledOptions): DataPlane {
-  const { clock, random, log, node, plugins, hlc, scheduler, labelsMax = METRICS_OPTIONS.tenantsMax.default } = options
-  const { dist, inbox, retain, running, meter, table, delay, barriers, ceilings } = openStores(ranges, options)
+  const { clock, random, log, node, plugins, hlc, scheduler } = options
+  const { dist, inbox, retain, running, meter, labelsMax, table, delay, barriers, ceilings } = openStores(
+    ranges,
+    options,
+  )
   const { settings } = plugins
   const offered: FeatureParts = Object.assign({}, ...running.map(({ parts }) => parts))
   const traffic = new TenantTraffic(labelsMax, meter)
@@ -306,14 +321,7 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): DataPlane {
   inbox.start(wills)
   nodes.sweep(node)
   const stored = () => ({ inbox: inbox.stats(idsOf(ranges, 'inbox')), retain: retain.stats(idsOf(ranges, 'retain')) })
-  const own = {
-    collect: (sink: MetricSink) => {
-      for (const feature of running) feature.collect(sink)
-      router.collect(sink)
-      ranges.collect(sink)
-      joined.collect(sink)
-    },
-  }
+  const own = allOf([...running, router, ranges, joined])
   const portions = () => [
     own,
     ...storedPortions(inbox.stored, idsOf(ranges, 'inbox'), labelsMax),
@@ -343,11 +351,10 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): DataPlane {
     running,
     health: () => ranges.readiness.health(),
     portions,
+    prepare: own.prepare,
     stored,
     storedByTenant: (scope) => storedByTenant(ranges, inbox.stored, retain, scope),
-    collect: (sink) => {
-      for (const portion of portions()) portion.collect(sink)
-    },
+    collect: (sink) => allOf(portions()).collect(sink),
     stop: async (msMax) => {
       nodes.stop()
       const drained = running.map((feature) => feature.drain?.(msMax))
@@ -357,6 +364,18 @@ function serveOn(ranges: RangeLayer, options: ScheduledOptions): DataPlane {
       joined.stop()
       await inbox.close()
       await ranges.close()
+    },
+  }
+}
+
+/** Joins metric sources into one. */
+function allOf(sources: readonly MetricSource[]): Required<Omit<MetricSource, 'portions'>> {
+  return {
+    prepare: async () => {
+      for (const source of sources) await source.prepare?.()
+    },
+    collect: (sink) => {
+      for (const source of sources) source.collect(sink)
     },
   }
 }

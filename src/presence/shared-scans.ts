@@ -16,8 +16,8 @@ import { PresenceScan, type ScanScope } from './scan.ts'
 /** Maximum time that a request waits for a scan. */
 const WAIT_MS = 1_000
 /** A result is reused for this many times the cost of its scan, so constant polling takes a twentieth of a core. */
-const REUSE_FACTOR = 20
-const REUSE_MS_MIN = 1_000
+export const REUSE_FACTOR = 20
+export const REUSE_MS_MIN = 1_000
 const RETRY_MS = 1_000
 /** A scan ends after this long without a request, unless it covers the whole tenant and is making progress. */
 const ABANDON_MS = 15_000

@@ -1,3 +1,4 @@
+import { getHeapStatistics } from 'node:v8'
 import type { EventBus } from '../events/index.ts'
 import type { Inbox } from '../inbox/index.ts'
 import type { TenantTraffic } from '../mqtt/index.ts'
@@ -19,9 +20,14 @@ export interface NodeStatsSources {
   traffic: TenantTraffic
   stored(): StoredTotals
   events: EventBus
+  /** The shared subscriptions of this process's clean sessions. */
+  cleanMembers: number
+  sockets: number
 }
 
-export function collectNodeStats({ traffic, stored, events }: NodeStatsSources, uptimeSeconds: number): NodeStats {
+export function collectNodeStats(sources: NodeStatsSources, uptimeSeconds: number): NodeStats {
+  const { traffic, stored, events, cleanMembers, sockets } = sources
+  const heap = getHeapStatistics()
   const { inbox, retain } = stored()
   const totals = traffic.totals()
   return {
@@ -42,6 +48,11 @@ export function collectNodeStats({ traffic, stored, events }: NodeStatsSources, 
     messageBytesReceived: total(totals.receivedBytes),
     messageBytesSent: total(totals.sentBytes),
     dropped: events.drops.total,
+    persistentSubscriptions: inbox.subscriptions,
+    sharedSubscriptions: inbox.members + cleanMembers,
+    expiredSessions: inbox.expired,
+    sockets,
+    heapBytes: heap.used_heap_size + heap.external_memory,
   }
 }
 
@@ -63,6 +74,11 @@ export const ZERO_STATS: NodeStats = {
   messageBytesReceived: 0,
   messageBytesSent: 0,
   dropped: 0,
+  persistentSubscriptions: 0,
+  sharedSubscriptions: 0,
+  expiredSessions: 0,
+  sockets: 0,
+  heapBytes: 0,
 }
 const NAMES = Object.keys(ZERO_STATS) as (keyof NodeStats)[]
 

@@ -6,6 +6,7 @@ const SPANS = [1, 5, 15] as const
 /** The counters that are published under `$SYS/broker/load/...` as per-minute rates. */
 const LOADS: readonly (readonly [string, keyof NodeStats])[] = [
   ['connections', 'connects'],
+  ['sockets', 'sockets'],
   ['bytes/received', 'bytesReceived'],
   ['bytes/sent', 'bytesSent'],
   ['messages/received', 'messagesReceived'],
@@ -20,6 +21,8 @@ export function trafficTopics(nodeStats: NodeStats): Record<string, string> {
   const { uptimeSeconds, ...counts } = nodeStats
   const values = {
     'clients/connected': counts.connections,
+    'connections/socket/count': counts.sockets,
+    'heap/current': counts.heapBytes,
     'bytes/received': counts.bytesReceived,
     'bytes/sent': counts.bytesSent,
     'messages/received': counts.messagesReceived,
@@ -49,6 +52,7 @@ export class SysTopics {
   #before: ReadonlyMap<string, NodeStats> = new Map()
   #beforeMs: number | null = null
   #connectionsMax = 0
+  #heapBytesMax = 0
 
   /**
    * Computes the current values of the `$SYS` topics.
@@ -60,14 +64,23 @@ export class SysTopics {
     const all = sumOf([...stats.values()])
     const { connections, queuedMessages, queuedBytes, retained } = all
     this.#connectionsMax = Math.max(this.#connectionsMax, connections)
+    this.#heapBytesMax = Math.max(this.#heapBytesMax, all.heapBytes)
     const offline = Math.max(0, all.sessions - all.attached)
     const stored = {
       'clients/disconnected': offline,
+      'clients/expired': all.expiredSessions,
       'clients/total': connections + offline,
       'clients/maximum': this.#connectionsMax,
       'store/messages/count': queuedMessages + retained,
       'store/messages/bytes': queuedBytes,
       'retained messages/count': retained,
+      'subscriptions/count': all.transientSubscriptions + all.persistentSubscriptions,
+      'shared_subscriptions/count': all.sharedSubscriptions,
+      'heap/maximum': this.#heapBytesMax,
+      // Mosquitto still publishes these older names, and dashboards read them.
+      'clients/active': connections,
+      'clients/inactive': offline,
+      'messages/stored': queuedMessages + retained,
       'nodes/count': stats.size,
     }
     this.#average(stats, nowMs)

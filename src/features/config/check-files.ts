@@ -22,6 +22,7 @@ import { findFault } from '../../mqtt/listener/certificate-check.ts'
 import { loadCredentials, type PemFiles } from '../../mqtt/listener/certificates.ts'
 import { renewalsDirectory } from '../../mqtt/listener/stored-renewals.ts'
 import { usesTls } from '../../mqtt/listener/types.ts'
+import { checkUnixPath } from '../../mqtt/listener/unix-path.ts'
 import type { AuthPlugin } from '../../plugin/contract.ts'
 import { loadPlugin, type PluginKind } from '../../plugin/loader.ts'
 import { httpEnvironment } from '../../process/http-environment.ts'
@@ -65,7 +66,11 @@ async function checkEndpoints({ node, mqtt, api, rpc }: Config): Promise<string[
     if (!enabled || !node.roles.includes('mqtt')) continue
     const key = `mqtt.listeners.${name}`
     if (usesTls(type)) problems.push(...(await checkCertificates(key, tls)))
-    if (type === 'unix' && path !== null) problems.push(...checkSocketDirectory(`${key}.path`, path))
+    if (type !== 'unix' || path === null) continue
+    problems.push(
+      ...checkSocketDirectory(`${key}.path`, path),
+      ...(await attempt(key, () => checkUnixPath(name, path))),
+    )
   }
   problems.push(...(await checkCertificates('api', { ...api.tls, ca: null })))
   problems.push(...(await checkCertificates('rpc', rpc.tls)))

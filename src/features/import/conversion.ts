@@ -16,8 +16,8 @@ export interface SourceFiles {
   list(directory: string): string[]
   /** False only if the path is known not to exist. */
   exists(path: string): boolean
-  /** True if this machine has an IPv6 address, so that a listener can bind to one. */
-  hasIpv6?: boolean
+  /** The addresses of this machine, by the name of their network interface. */
+  interfaces: ReadonlyMap<string, readonly string[]>
 }
 
 /**

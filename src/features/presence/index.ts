@@ -1,4 +1,5 @@
 import { isPresenceState, isPresenceTopic } from '../../domain/presence.ts'
+import { PresenceMetrics } from '../../presence/metrics.ts'
 import { Presence } from '../../presence/publisher.ts'
 import { PresenceRepair } from '../../presence/repair.ts'
 import type { FeatureDescriptor, RunningFeature } from '../descriptor.ts'
@@ -9,7 +10,9 @@ import { presenceRoutes } from './routes.ts'
 /** Presence has no key space. `inbox` records each change with its session, and `retain` keeps the published states. */
 export const presenceFeature = {
   backup: PRESENCE_BACKUP,
-  open({ ranges, inbox, retain, settings, states, clock, log }) {
+  open({ ranges, inbox, retain, settings, states, labelsMax, clock, log }) {
+    const led = () => ranges.led('retain')
+    const metrics = new PresenceMetrics({ retain, settings, led, labelsMax, clock, log })
     const admin = new PresenceAdmin({ retain, settings, clock })
     let publisher: Presence | undefined
     let repair: PresenceRepair | undefined
@@ -26,7 +29,6 @@ export const presenceFeature = {
       start: (router) => {
         publisher = new Presence({ router, retain, settings, states, clock, log })
         inbox.announcePresenceTo(publisher)
-        const led = () => ranges.led('retain')
         // Every node that has this gate also encodes control characters in topics.
         const isUpgraded = () => ranges.isOpen('presence-client-ids')
         repair = new PresenceRepair({ retain, settings, states, led, isUpgraded, clock, log })
@@ -41,10 +43,17 @@ export const presenceFeature = {
         },
       },
       routes: () => presenceRoutes(admin),
-      collect: (sink) => publisher?.collect(sink),
+      prepare: () => metrics.prepare(),
+      collect: (sink) => {
+        publisher?.collect(sink)
+        metrics.collect(sink)
+      },
       // `inbox` waits for the pending states when it leaves.
       drain: async () => repair?.stop(),
-      stop: () => admin.stop(),
+      stop: () => {
+        admin.stop()
+        metrics.stop()
+      },
     } satisfies RunningFeature
   },
 } satisfies FeatureDescriptor

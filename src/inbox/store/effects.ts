@@ -138,7 +138,7 @@ export interface EndedEffect {
 
 /**
  * Reports how a tenant's storage usage in this range has changed. It also carries the numbers of newly queued messages,
- * dropped messages and published will messages.
+ * dropped messages, published will messages and expired sessions.
  */
 export interface CountEffect extends InboxUsage {
   type: 'count'
@@ -146,6 +146,7 @@ export interface CountEffect extends InboxUsage {
   inserts: number
   drops: number
   wills: number
+  expired: number
 }
 
 /** Whether it is harmless to repeat an effect after a restart, because it changes only this node's memory or has a version. */

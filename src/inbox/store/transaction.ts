@@ -486,10 +486,13 @@ export class InboxTxn {
 
 function noCount(tenant: TenantId): CountEffect {
   const stored = { sessions: 0, attached: 0, messages: 0, bytes: 0, subscriptions: 0, members: 0 }
-  return { type: 'count', tenant, ...stored, inserts: 0, drops: 0, wills: 0 }
+  return { type: 'count', tenant, ...stored, inserts: 0, drops: 0, wills: 0, expired: 0 }
 }
 
 function hasCounted(count: CountEffect): boolean {
-  const { sessions, attached, messages, bytes, subscriptions, members, inserts, drops, wills } = count
-  return (sessions || attached || messages || bytes || subscriptions || members || inserts || drops || wills) !== 0
+  const { sessions, attached, messages, bytes, subscriptions, members, inserts, drops, wills, expired } = count
+  return (
+    (sessions || attached || messages || bytes || subscriptions || members || inserts || drops || wills || expired) !==
+    0
+  )
 }

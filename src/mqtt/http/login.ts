@@ -12,13 +12,14 @@ import { withUserLimits } from '../../tenant/index.ts'
 import { BUSY, type Ticket } from '../admission/index.ts'
 import { hasControlCharacters, REASON } from '../codec/index.ts'
 import type { Dependencies } from '../dependencies.ts'
-import { applyCertificate, toClientCertificate } from '../lifecycle/auth-request.ts'
+import { applyListener, imposedClientId, toClientCertificate } from '../lifecycle/auth-request.ts'
 import { isRefusal, SessionAccess, STORE_UNAVAILABLE } from '../lifecycle/session-access.ts'
 import type { ConnectionInfo } from '../listener/index.ts'
 import type { ClientEvents } from '../metrics/client-events.ts'
 import type { Refusal } from '../session/effects.ts'
+import { isClientId } from '../session/negotiate.ts'
 import type { Sender } from './refusal-events.ts'
-import { type Credentials, isClientId } from './request.ts'
+import type { Credentials } from './request.ts'
 import { RequestRefused, refusedAs } from './responses.ts'
 
 /** Maximum time that a connection reuses a login. A webhook or database reports no changes, so it must be asked again. */
@@ -159,10 +160,11 @@ export class ConnectionLogin {
     const { auth, assignClientId } = this.#deps
     // The id omits even an invalid tenant: a webhook may accept such a name, and its device must keep its id.
     const user = username !== null && !hasToken(username) && userNameReader(auth.tenantFromUser)(username).user
+    const requestOf = () => authRequestOf({ socket, username, password, clientId: '' })
     const name =
-      socket.certificateClientId ??
+      imposedClientId(socket, auth, requestOf) ??
       given ??
-      auth.claimedLogin?.(authRequestOf({ socket, username, password, clientId: '' }))?.boundClientId ??
+      auth.claimedLogin?.(requestOf())?.boundClientId ??
       (user || socket.certificate?.commonName) ??
       ''
     const isAssigned = !isClientId(name)
@@ -233,7 +235,7 @@ export class ConnectionLogin {
     const response = auth.authenticate(authRequestOf(claim), wait)
     const result = await response
     if (isPromise(response) && !wait.hasBegun) admission.loginTook(clock.monotonic() - startedMs)
-    return applyCertificate(result, claim.socket)
+    return applyListener(result, claim.socket, claim.clientId)
   }
 
   #checkRate(tenant: TenantId): Promise<Refusal | null> {

@@ -4,7 +4,7 @@ import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { NO_EXPIRY, type QoS } from '../../domain/message.ts'
 import { isValidTopicName } from '../../domain/topic.ts'
 import { hasControlCharacters, REASON } from '../codec/index.ts'
-import { CLIENT_ID_BYTES_MAX } from '../session/negotiate.ts'
+import { CLIENT_ID_BYTES_MAX, isClientId } from '../session/negotiate.ts'
 import { Query } from './query.ts'
 import { RequestRefused } from './responses.ts'
 
@@ -86,10 +86,6 @@ export function readClientId(query: Query): string | null {
   const clientId = query.text('clientId') || null
   if (clientId === null || isClientId(clientId)) return clientId
   throw invalid(`"clientId" must be 1 to ${CLIENT_ID_BYTES_MAX} bytes without U+0000`)
-}
-
-export function isClientId(text: string): boolean {
-  return text !== '' && !text.includes('\0') && Buffer.byteLength(text) <= CLIENT_ID_BYTES_MAX
 }
 
 /**

@@ -167,8 +167,9 @@ export async function attach(
       cleanStart,
       sessionOwner: settings!.sessionOwner,
     })
-    // No session can reserve an id that the broker has just assigned.
-    const access = agreement.assigned && cleanStart ? 'own' : await rights.decide()
+    // No session can reserve an id that the broker has just made up.
+    const isNewId = agreement.assigned && client.socket.clientIdFromUser === undefined
+    const access = isNewId && cleanStart ? 'own' : await rights.decide()
     if (isRefusal(access)) return access
     const limited = mayExceedLimits(client) && (await checkLimits(deps, client))
     if (typeof limited === 'object') return limited

@@ -40,7 +40,7 @@ import { closeForLostSession } from '../subscriptions/persistent-subscriptions.t
 import { type SubscriptionDependencies, SubscriptionHandler } from '../subscriptions/subscription-handler.ts'
 import { Arrival, type ArrivalDependencies, type Arriving } from './arrival.ts'
 import { type AttachDependencies, type AttachingClient, attach, needsPresence } from './attach.ts'
-import { applyCertificate, toAuthRequest } from './auth-request.ts'
+import { applyListener, imposedClientId, toAuthRequest } from './auth-request.ts'
 import { ClosedPublisher, followEarlier, inputAfter, SETTLE_MS } from './closed-publisher.ts'
 import { isForTenantState } from './exclusions.ts'
 import type { LocalClients } from './local-clients.ts'
@@ -394,10 +394,10 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   #begin(packet: Connect): void {
     this.#version = packet.version
     this.#clientPacketBytesMax = packet.properties.maximumPacketSize ?? Number.POSITIVE_INFINITY
-    const certified = this.socket.certificateClientId
+    const imposed = imposedClientId(this.socket, this.#deps.auth, () => toAuthRequest(packet, '', this.socket))
     // An MQTT 5 client that sends no id must get it in the CONNACK [MQTT-3.2.2-16], so its id counts as assigned.
-    if (certified !== undefined && (packet.clientId !== '' || packet.version !== 5)) packet.clientId = certified
-    this.#clientId = packet.clientId === '' ? (certified ?? this.#deps.assignClientId()) : packet.clientId
+    if (imposed !== undefined && (packet.clientId !== '' || packet.version !== 5)) packet.clientId = imposed
+    this.#clientId = packet.clientId === '' ? (imposed ?? this.#deps.assignClientId()) : packet.clientId
   }
 
   onForeignProtocol(protocol: ForeignProtocol): void {
@@ -652,7 +652,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   }
 
   #authenticated(response: ExtendedAuthResult): void {
-    const result = applyCertificate(response, this.socket)
+    const result = applyListener(response, this.socket, this.#clientId)
     if (result.result !== 'continue') this.#exchange = null
     if (response.result === 'refused' && this.#arrival !== null) this.#arrival.diagnosis = response.diagnosis
     if (result.result !== 'accepted') {

@@ -7,6 +7,7 @@ import type { MetricSource } from '../../base/metrics.ts'
 import type { FaultBoundary } from '../../base/net/fault-boundary.ts'
 import type { Scheduler } from '../../base/scheduling/scheduler.ts'
 import type { Clock } from '../../base/time/clock.ts'
+import type { CallerMemory } from '../../rpc/access/caller-memory.ts'
 import type { TlsSettings } from '../../rpc/tls/tls-policy.ts'
 import type { Ticket } from '../admission/index.ts'
 import type { ListenerType } from './types.ts'
@@ -83,6 +84,8 @@ export interface ConnectionInfo {
   readonly certificateTenant: string | null
   /** The field that `tls.clientIdFromCert` selects. It replaces the id that the client sends. */
   readonly certificateClientId?: string
+  /** Set if the user's name replaces the client id. It has the field of a certificate that names the user. */
+  readonly clientIdFromUser?: Pick<TlsOptions, 'userFromCert'>
   /** An optional certificate that failed verification. It explains a refusal, and proves nothing. */
   readonly rejectedCertificate?: { problem: string; commonName: string; tenant: string | null }
   /** Monotonic time at which the socket was accepted. The CONNECT timeout starts here. */
@@ -160,6 +163,8 @@ export interface ListenerOptions {
   name: string
   type: ListenerType
   host: string
+  /** Whether the host `::` refuses IPv4 clients. */
+  ipv6Only?: boolean
   /** The TCP port to listen on. 0 picks a free port. */
   port: number
   /** The URL path for ws and wss (`*` for any), or the file path for a unix socket. */
@@ -176,6 +181,8 @@ export interface ListenerOptions {
   origins?: readonly string[]
   /** If true, the web pages of other machines are refused unless `origins` lists them. */
   localPagesOnly?: boolean
+  /** Whether the user's name replaces each client id. */
+  clientIdFromUser?: boolean
   /** Whether an HTTP GET with the parameter `payload` publishes. */
   publishByGet?: boolean
   /** Addresses and CIDR ranges of the proxies whose `X-Forwarded-For` and `tls.fromProxy` are trusted. Absent or empty trusts none. */
@@ -201,6 +208,7 @@ export interface TlsOptions extends TlsSettings {
   resumptionSeconds?: number
   requireClientCert: boolean
   tenantFromCert: CertificateField
+  userFromCert?: CertificateField
   clientIdFromCert?: CertificateField
   /** What a listener without TLS reads about the client's certificate from the PROXY header. */
   fromProxy?: 'off' | 'cn' | 'fields'
@@ -217,6 +225,8 @@ export interface StageContext {
   scheduler: Scheduler
   /** Total time allowed from accept to the end of the PROXY, TLS and WebSocket handshakes. A slow TLS client gets more. */
   handshakeTimeoutMs: number
+  /** Is charged for incomplete WebSocket handshakes. If absent, only their number and size are limited. */
+  callerMemory?: Pick<CallerMemory, 'unauthenticated'> | undefined
   /** Maximum concurrent TLS handshakes per listener. Further connections wait without being read. */
   handshakesMax: number
   /** The sources of the keys of session tickets. Without any, a ticket works only in the process that issued it. */

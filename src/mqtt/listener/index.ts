@@ -12,9 +12,9 @@
  *   which closes after sending nothing or only a PROXY header, is counted as aborted and not logged.
  * - An exception in a handshake, in the handler or in a socket's event closes only that connection, until the handler
  *   lifts the transport's `boundary`. It is logged as a bug, and an unfinished handshake is counted as aborted.
- * - Handshakes are bounded: one timeout from accept to the last stage, 4 KiB of PROXY header, 8 KiB of HTTP header,
+ * - Handshakes are bounded: one timeout from accept to the last stage, 4 KiB of PROXY header, 64 KiB of HTTP header,
  *   and `handshakesMax` concurrent TLS handshakes. A silent client holds a TLS slot for at most one second.
- *   Only a complete ClientHello extends the timeout.
+ *   Only a complete ClientHello extends the timeout. Incomplete HTTP headers are charged to `callerMemory`.
  * - A TLS handshake starts when its first bytes arrive. One starts per event loop turn, or up to four if turns are long.
  * - WebSocket messages are streamed, not buffered, so they may have any size.
  * - A transport lives at most two seconds after `end` or the peer's close. `onClose` is called once, as the last

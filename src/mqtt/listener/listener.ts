@@ -277,7 +277,7 @@ export class OpenListener implements Listener {
   }
 
   async #listen(): Promise<void> {
-    const { name, type, host, path, backlog } = this.#options
+    const { name, type, host, path, backlog, ipv6Only = false } = this.#options
     if (type === 'unix') {
       if (path === null) throw this.#refuse('path: is required for type unix: the path of the socket file')
       await clearUnixPath(name, path)
@@ -286,7 +286,7 @@ export class OpenListener implements Listener {
     server.on('connection', (socket) => this.#onConnection(socket))
     await new Promise<void>((resolve, reject) => {
       server.once('error', (error: NodeJS.ErrnoException) => reject(this.#explain(error)))
-      const address = type === 'unix' ? { path: path! } : { host, port: this.#port || this.#options.port }
+      const address = type === 'unix' ? { path: path! } : { host, port: this.#port || this.#options.port, ipv6Only }
       // Without `exclusive`, the workers of node:cluster would share the port, and split the clients among their brokers.
       server.listen({ ...address, backlog, exclusive: true }, () => {
         resolve()
@@ -579,6 +579,7 @@ export class OpenListener implements Listener {
       handshakeMs: this.#credentials === null ? 0 : Math.round(this.#context.clock.monotonic() - acceptedAtMs),
     }
     if (origin.ignoresForwardedFor) Object.assign(info, { ignoresForwardedFor: true })
+    if (this.#options.clientIdFromUser) Object.assign(info, { clientIdFromUser: this.#options.tls })
     try {
       this.#handler(transport, claims === null ? info : Object.assign(info, claims), ticket)
     } catch (error) {

@@ -45,7 +45,7 @@ export class Stages {
       new TlsStage(options, context, credentials, (handshake, socket) => this.#afterTls(handshake, socket))
     this.#ws =
       options.type === 'ws' || options.type === 'wss'
-        ? new WsStage(options, (handshake, ws, socket) => {
+        ? new WsStage(options, context.callerMemory, (handshake, ws, socket) => {
             paceClose(socket, context.scheduler)
             this.#complete(handshake, new WsTransport(ws, socket))
           })

@@ -5,17 +5,26 @@ import { BrokerError } from '../../base/errors.ts'
 /** Longest path that fits into a socket address of Linux, its terminating zero excluded. */
 const PATH_BYTES_MAX = 107
 
+/** Rejects with CONFIG_INVALID if no socket can be created at the path. Resolves with true if one exists there. */
+export async function checkUnixPath(listener: string, path: string): Promise<boolean> {
+  const refuse = refusalOf(listener, path)
+  if (Buffer.byteLength(path) > PATH_BYTES_MAX) throw refuse(`is longer than ${PATH_BYTES_MAX} bytes`)
+  const file = await lstat(path).catch(() => null)
+  if (file?.isSocket() === false) throw refuse('exists and is not a socket; choose another path, or remove it')
+  return file !== null
+}
+
+function refusalOf(listener: string, path: string): (problem: string) => BrokerError {
+  return (problem) => new BrokerError('CONFIG_INVALID', `mqtt.listeners.${listener}.path: "${path}" ${problem}`)
+}
+
 /**
  * Removes a stale unix socket file left by a crashed process. Rejects with CONFIG_INVALID if the socket is in use or
  * the path is not a socket.
  */
 export async function clearUnixPath(listener: string, path: string): Promise<void> {
-  const refuse = (problem: string) =>
-    new BrokerError('CONFIG_INVALID', `mqtt.listeners.${listener}.path: "${path}" ${problem}`)
-  if (Buffer.byteLength(path) > PATH_BYTES_MAX) throw refuse(`is longer than ${PATH_BYTES_MAX} bytes`)
-  const file = await lstat(path).catch(() => null)
-  if (file === null) return
-  if (!file.isSocket()) throw refuse('exists and is not a socket; choose another path, or remove it')
+  const refuse = refusalOf(listener, path)
+  if (!(await checkUnixPath(listener, path))) return
   if (await isListenedOn(path)) throw refuse('is in use by another process; stop that one, or choose another path')
   await unlink(path).catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'ENOENT') throw refuse(`is a stale socket that cannot be removed: ${error.code}`)

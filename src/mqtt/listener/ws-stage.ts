@@ -5,12 +5,14 @@ import type { ServerOptions, WebSocket, WebSocketServer } from 'ws'
 import { errorMessage } from '../../base/errors.ts'
 import { ws } from '../../base/io/libraries.ts'
 import { PIPELINE_OPTIONS, pipelineOf, RequestPipeline } from '../../base/net/http-pipelining.ts'
-import { LINGER_MS, type ListenerOptions } from './contract.ts'
-import { type Handshake, quoted, recordFailure } from './handshake.ts'
+import { incompleteHeadBytes } from '../../rpc/access/input-meter.ts'
+import { LINGER_MS, type ListenerOptions, type StageContext } from './contract.ts'
+import { fail, type Handshake, quoted, recordFailure } from './handshake.ts'
 import { TrustedProxies } from './trusted-proxies.ts'
 import { mayOpenWebSocket, type PagePolicy, pagePolicyOf } from './web-pages.ts'
 
-const HEADER_BYTES_MAX = 8 * 1024
+/** A browser sends all cookies of the domain. By default, nginx passes on 32 KiB of headers, and Envoy 60 KiB. */
+const HEADER_BYTES_MAX = 64 * 1024
 /**
  * Accepted subprotocols in order of preference: the standard one (MQTT 5.0 6.0), and the one that MQTT 3.1 clients
  * send.
@@ -39,12 +41,16 @@ export class WsStage {
   /** Created by the first upgrade, so that a node without WebSocket clients does not load `ws`. */
   #sockets: WebSocketServer | null = null
   readonly #handshakes = new WeakMap<Duplex, Handshake>()
+  /** The function that ends the charge for the headers of each handshake. */
+  readonly #releases = new WeakMap<Duplex, () => void>()
+  readonly #memory: StageContext['callerMemory']
   readonly #path: string
   readonly #pages: PagePolicy
   readonly #proxies: TrustedProxies
   readonly #next: Next
 
-  constructor(options: ListenerOptions, next: Next) {
+  constructor(options: ListenerOptions, memory: StageContext['callerMemory'], next: Next) {
+    this.#memory = memory
     this.#path = options.path ?? '/mqtt'
     this.#pages = pagePolicyOf(options)
     this.#proxies = new TrustedProxies(options.name, options.trustedProxies ?? [])
@@ -72,7 +78,29 @@ export class WsStage {
     this.#handshakes.set(socket, handshake)
     this.#server.emit('connection', socket)
     new RequestPipeline(socket)
+    this.#chargeHeaders(handshake, socket)
     socket.resume()
+  }
+
+  /** Charges each chunk after the parser has had it. A request that arrives in one read is thus never charged or evicted. */
+  #chargeHeaders(handshake: Handshake, socket: Socket): void {
+    const reason =
+      "the memory for connections that have not logged in is in use, and this client's address holds most of it"
+    const hold = this.#memory?.unauthenticated(handshake.remoteAddress, {
+      destroy: () => fail(handshake, 'httpRefused', reason),
+    })
+    if (hold === undefined) return
+    let bytes = 0
+    const charge = (chunk: Buffer) => {
+      if (this.#releases.has(socket) && socket.writable) hold((bytes += incompleteHeadBytes(chunk)))
+    }
+    const release = () => {
+      this.#releases.delete(socket)
+      socket.off('data', charge).off('close', release)
+      hold(0)
+    }
+    this.#releases.set(socket, release)
+    socket.on('data', charge).on('close', release)
   }
 
   #onUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void {
@@ -89,6 +117,7 @@ export class WsStage {
     } catch (error) {
       return this.#refuse(socket, '503 Service Unavailable', `cannot load the ws library: ${errorMessage(error)}`)
     }
+    this.#releases.get(socket)?.()
     this.#sockets.handleUpgrade(request, socket, head, (opened) => this.#next(handshake, opened, socket as Socket))
   }
 

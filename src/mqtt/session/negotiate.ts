@@ -46,6 +46,10 @@ export interface NodeParameters {
   packetBytesMax: number
 }
 
+export function isClientId(text: string): boolean {
+  return text !== '' && !text.includes('\0') && Buffer.byteLength(text) <= CLIENT_ID_BYTES_MAX
+}
+
 /** Checks a CONNECT against the tenant's settings and derives the connection's parameters. */
 export function negotiate(connect: Connect, settings: TenantSettings, node: NodeParameters): Negotiation {
   const failure = refusal(connect, settings) ?? controlCharacterRefusal(connect, settings)

@@ -31,6 +31,13 @@ export function headBytesOf({ url = '', rawHeaders }: IncomingMessage): number {
   return bytes
 }
 
+/** Returns the memory in which the parser holds a chunk of a request's headers, until all have arrived. */
+export function incompleteHeadBytes(chunk: Buffer): number {
+  let bytes = chunk.length
+  for (let at = chunk.indexOf(LF); at >= 0; at = chunk.indexOf(LF, at + 1)) bytes += FIELD_BYTES / 2
+  return bytes
+}
+
 /**
  * Measures what an HTTP connection holds of requests that no caller is charged for: incomplete headers, a request that
  * has not authenticated, its unread response, and pipelined input.
@@ -84,10 +91,7 @@ export class InputMeter {
 
   #onParsed(chunk: Buffer): void {
     this.#chunkBytes = chunk.length
-    if (this.#pipeline.isInHeaders) {
-      this.#incompleteBytes += chunk.length
-      for (let at = chunk.indexOf(LF); at >= 0; at = chunk.indexOf(LF, at + 1)) this.#incompleteBytes += FIELD_BYTES / 2
-    }
+    if (this.#pipeline.isInHeaders) this.#incompleteBytes += incompleteHeadBytes(chunk)
     this.#update()
   }
 

@@ -349,6 +349,16 @@ export interface Statistics {
   dropped: number
   /** True if the node has the $SYS topics enabled. */
   publishes: boolean
+  /** Subscriptions of persistent sessions, including shared ones. */
+  persistentSubscriptions: number
+  /** Members of shared subscriptions. */
+  sharedSubscriptions: number
+  /** Persistent sessions that have expired. */
+  expiredSessions: number
+  /** Accepted sockets, whether or not a CONNECT followed. */
+  sockets: number
+  /** Memory in use by JavaScript objects and buffers. */
+  heapBytes: number
 }
 
 export interface ListRangesRequest {

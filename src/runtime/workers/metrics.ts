@@ -72,7 +72,7 @@ export class NodeMetrics implements MetricSource {
       const samples = process.report === null ? null : await process.request({ type: 'metrics' }, FETCH_MS_MAX)
       if (samples !== null) this.#latest.set(process, samples)
     })
-    await Promise.all(fetches)
+    await Promise.all([...fetches, ...this.#own.map((source) => source.prepare?.())])
     const { processes } = this.#pool
     for (const [process, samples] of this.#latest) {
       if (processes.includes(process)) continue

@@ -27,7 +27,7 @@ beforeAll(async () => {
   const sys = ['enabled=true', 'periodSeconds=1', 'tenant=ops'].map((setting) => `mqtt.sys.${setting}`)
   const url = `http://127.0.0.1:${(influx.address() as AddressInfo).port}/write?db=flockmq`
   const push = [`url=${url}`, 'periodSeconds=1'].map((setting) => `metrics.influx.${setting}`)
-  broker = await startBroker({ set: [TEST_AUTH, 'node.name=n1', ...sys, ...push] })
+  broker = await startBroker({ set: [TEST_AUTH, 'node.name=n1', 'tenants.fleet.presence=true', ...sys, ...push] })
   client = await connectAsync(`mqtt://127.0.0.1:${broker.port}`, { clientId: 'stays', clean: false })
 })
 afterAll(async () => {
@@ -88,6 +88,37 @@ test('failed logins are counted by tenant, and unknown tenants add no label valu
     'flockmq_tenant_auth_failures_total{tenant="acme"} 1',
   ])
   expect(await metricsText()).not.toContain('made-up')
+})
+
+test('clients are counted by their presence', async () => {
+  const login = (clientId: string) => connectAsync(`mqtt://127.0.0.1:${broker.port}`, { username: 'fleet/u', clientId })
+  const devices = await Promise.all(['a', 'b', 'c'].map(login))
+  await devices[0]!.endAsync()
+  await until(async () =>
+    expect((await metricsText()).match(/^flockmq_presence_clients.*/gm)).toEqual([
+      'flockmq_presence_clients{tenant="fleet",state="online"} 2',
+      'flockmq_presence_clients{tenant="fleet",state="offline"} 1',
+    ]),
+  )
+  for (const device of devices) await device.endAsync()
+})
+
+test('$SYS counts the subscriptions of clean and persistent sessions, and only persistent sessions expire', async () => {
+  const url = `mqtt://127.0.0.1:${broker.port}`
+  const operator = await connectAsync(url, { username: 'ops/counts' })
+  const values: Record<string, number> = {}
+  operator.on('message', (topic, payload) => void (values[topic.slice('$SYS/broker/'.length)] = Number(payload)))
+  await operator.subscribeAsync(['$SYS/#', '$share/g/x'])
+  const lasting = { protocolVersion: 5, clientId: 'brief', properties: { sessionExpiryInterval: 1 } } as const
+  const brief = await connectAsync(url, lasting)
+  await brief.subscribeAsync(['y', '$share/g/y'], { qos: 1 })
+  // The client `stays` has one subscription.
+  await until(() => expect(values).toMatchObject({ 'subscriptions/count': 5, 'shared_subscriptions/count': 2 }))
+  await brief.endAsync()
+  await until(() => expect(values).toMatchObject({ 'subscriptions/count': 3, 'clients/expired': 1 }))
+  expect(values['heap/current']).toBeGreaterThan(1e6)
+  expect(values['connections/socket/count']).toBeGreaterThanOrEqual(3)
+  await operator.endAsync()
 })
 
 const hasPromtool = spawnSync('promtool', ['--version']).status === 0

@@ -28,6 +28,24 @@ test('values are sums over the nodes, under the names that mosquitto uses', () =
   })
 })
 
+test('subscriptions of all kinds are added up, and the maximum of the heap stays', () => {
+  const topics = new SysTopics()
+  topics.update(told({ a: { heapBytes: 70 }, b: { heapBytes: 30 } }), '', 0)
+  const a = { heapBytes: 40, transientSubscriptions: 2, sharedSubscriptions: 1, sockets: 9, connections: 3 }
+  const b = { heapBytes: 20, persistentSubscriptions: 5, expiredSessions: 4, retained: 6 }
+  expect(topics.update(told({ a, b }), '', 60_000)).toMatchObject({
+    'subscriptions/count': '7',
+    'shared_subscriptions/count': '1',
+    'heap/current': '60',
+    'heap/maximum': '100',
+    'clients/expired': '4',
+    'clients/active': '3',
+    'messages/stored': '6',
+    'connections/socket/count': '9',
+    'load/sockets/1min': (9 * (1 - Math.exp(-1))).toFixed(2),
+  })
+})
+
 test('loads are per-minute moving averages, and a node restart does not reduce them', () => {
   const topics = new SysTopics()
   const load = (values: Record<string, string>, span: number) => Number(values[`load/messages/received/${span}min`])

@@ -26,12 +26,16 @@ export function serveNodeService(parts: NodeServiceParts): {
   const { config, cluster, dataPlane, plugins, rebalance, status, clock } = parts
   const { collector, rangeAdmin, names } = parts.rangeAdmin
   const { quotas, settings, events } = plugins
-  const { traffic, retain } = dataPlane.parts
+  const { traffic, retain, table } = dataPlane.parts
   const nodes = parts.nodeClient
   const { logLevels, drain } = createMaintenance(parts, (node) => rebalance.redirectTargetsFor(node))
   const startedMs = clock.monotonic()
   const statistics = () => {
-    const own = collectNodeStats({ traffic, stored: dataPlane.stored, events }, (clock.monotonic() - startedMs) / 1_000)
+    const counts = { cleanMembers: table.members, sockets: parts.mqtt?.acceptedSockets ?? 0 }
+    const own = collectNodeStats(
+      { traffic, stored: dataPlane.stored, events, ...counts },
+      (clock.monotonic() - startedMs) / 1_000,
+    )
     return sumOf([own, ...(parts.workers?.reports.map((report) => report.statistics) ?? [])])
   }
   const retained = () => retain.tenants(new Set(parts.ranges.led('retain').map(({ id }) => id)))

@@ -82,14 +82,10 @@ export function addConfig(program: Command, finish: Finish) {
 /** Reports every problem of the configuration and of the files that it names. Warnings do not change the exit code. */
 async function configCheck(flags: FlagsOf<typeof addConfig, 'check'>): Promise<number> {
   const loaded = inspectFlags(flags)
-  const { config, problems, warnings, knowsDataDirectory } = loaded
-  if (flags.files) {
-    const { checkDataDirectory, checkFiles } = await import('../check-files.ts')
-    const { checkStored } = await import('../check-stored.ts')
-    if (knowsDataDirectory) problems.push(...(await checkDataDirectory(config.node.data)))
-    if (problems.length === 0) problems.push(...(await checkStored(loaded, launchOf(flags), warnings)))
-    problems.push(...(await checkFiles(config, warnings)))
-  }
+  const { config, warnings } = loaded
+  const problems = flags.files
+    ? await (await import('../check-start.ts')).checkStart(loaded, launchOf(flags), warnings)
+    : loaded.problems
   printWarnings(warnings)
   if (problems.length > 0) {
     printFailure(problems.join('\n'))

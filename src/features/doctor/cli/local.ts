@@ -8,6 +8,7 @@ import { Keyring } from '../../../cluster/underlay/shell/keyring.ts'
 import { probeGossip } from '../../../cluster/underlay/shell/probe.ts'
 import { type ConfigFlags, inspectFlags, launchOf } from '../../../command/load-config.ts'
 import { type Config, maskConfig } from '../../../config/index.ts'
+import { tcpEndpoints } from '../../../config/port-conflicts.ts'
 import { readAddresses } from '../../../data-dir/address-book.ts'
 import { findHolder } from '../../../data-dir/lock.ts'
 import { readRecord } from '../../../data-dir/node-record.ts'
@@ -112,14 +113,10 @@ async function probePeers(config: Config, data: string): Promise<PortCheck[]> {
 }
 
 /** Opens and closes each TCP port of the node. A lack of privileges is ignored, because a service may have more. */
-async function checkListening({ node, cluster, rpc, api, mqtt }: Config): Promise<string[]> {
-  const endpoints: Record<string, { host: string; port: number }> = { cluster, rpc, api }
-  for (const [name, listener] of node.roles.includes('mqtt') ? Object.entries(mqtt.listeners) : []) {
-    if (listener.enabled && listener.type !== 'unix') endpoints[`mqtt.listeners.${name}`] = listener
-  }
+async function checkListening(config: Config): Promise<string[]> {
   const problems: string[] = []
-  for (const [key, { host, port }] of Object.entries(endpoints)) {
-    const server = createServer((socket) => socket.destroy()).listen({ host, port })
+  for (const { key, host, port, ipv6Only = false } of tcpEndpoints(config)) {
+    const server = createServer((socket) => socket.destroy()).listen({ host, port, ipv6Only })
     await once(server, 'listening').catch(({ code = '' }: NodeJS.ErrnoException) => {
       if (code in LISTEN_FAILURES) problems.push(`Cannot listen on ${host}:${port}: ${LISTEN_FAILURES[code]!(key)}`)
     })

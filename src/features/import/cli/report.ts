@@ -14,8 +14,8 @@ export interface ImportReport {
     | null
   notes: Note[]
   /**
-   * The errors that `flockmq config check` finds in the imported configuration. They must be fixed before the node can
-   * start.
+   * The errors that `flockmq config check` finds in the imported configuration, and the addresses on which this machine
+   * cannot listen. They must be fixed before the node can start.
    */
   problems: string[]
   /** The commands that the user must run next to finish migrating to FlockMQ. */

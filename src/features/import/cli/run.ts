@@ -9,13 +9,13 @@ import { describeFileError } from '../../../base/io/text-file.ts'
 import { shellQuote } from '../../../base/text/shell-quote.ts'
 import type { FlagsOf } from '../../../command/commander.ts'
 import { CommandError, EXIT } from '../../../command/exit.ts'
-import { inspectFlags } from '../../../command/load-config.ts'
+import { inspectFlags, launchOf } from '../../../command/load-config.ts'
 import { show } from '../../../command/output.ts'
 import { realPathOf } from '../../../config/data-path.ts'
 import { DEFAULT_TENANT } from '../../../domain/ids.ts'
 import { version } from '../../../process/version.ts'
 import { type BackupRecord, writeBackup, writeBackupFile } from '../../backup/format/index.ts'
-import { checkFiles } from '../../config/check-files.ts'
+import { checkHosts, checkStart } from '../../config/check-start.ts'
 import { convertBifromq } from '../bifromq.ts'
 import { Conversion, type SourceFiles } from '../conversion.ts'
 import { convertMosquitto } from '../mosquitto/index.ts'
@@ -59,7 +59,8 @@ export async function runImport(origin: Origin, file: string, flags: ImportFlags
   const backup = await writeOutput(conversion, files, out)
   const config = join(out, CONFIG_FILE)
   const inspected = inspectFlags({ config })
-  const problems = [...inspected.problems, ...(await checkFiles(inspected.config))]
+  const problems = await checkStart(inspected, launchOf({ config }))
+  if (inspected.problems.length === 0) problems.push(...(await checkHosts(inspected.config)))
   const next = nextCommands(out, backup !== null, conversion.database !== null && conversion.bridgesPublish)
   const written = [...files.keys(), ...(backup ? [BACKUP_FILE] : [])].map((name) => join(out, name))
   show(flags, { files: written, backup, notes: conversion.notes, problems, next }, formatReport)

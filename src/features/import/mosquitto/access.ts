@@ -1,11 +1,20 @@
 import { randomBytes } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
 import { isLoopback } from '../../../base/net/loopback.ts'
-import { type ConfigTree, type Conversion, invalidSource } from '../conversion.ts'
+import type { ConfigTree, Conversion } from '../conversion.ts'
 import { AccessFiles } from './access-files.ts'
 import { type Directive, pathOf, type Section } from './directives.ts'
 import { convertDynamicSecurity } from './dynamic-security.ts'
 import { disableListener, type Listener } from './listeners.ts'
+import { fileOptionOf, type Plugin, type Plugins } from './plugins.ts'
+
+/** What applies to every listener. `localOnly` is true if the file declares none. */
+interface Scope {
+  global: Section
+  plugins: Plugins
+  perListener: boolean
+  localOnly: boolean
+}
 
 /** Who may connect to a listener, and what they may do. */
 interface Policy {
@@ -15,7 +24,7 @@ interface Policy {
   /** The directive that names the JSON file of the dynamic-security plugin. */
   dynamicSecurity: Directive | undefined
   /**
-   * The line of `mosquitto.conf` that loads a plugin other than dynamic-security, if any. The import cannot tell which
+   * The line of `mosquitto.conf` that loads a plugin which does not come with mosquitto. The import cannot tell which
    * clients such a plugin would deny.
    */
   plugin: Directive | undefined
@@ -28,16 +37,11 @@ type Provider = { auth: 'none' | 'builtin' } | { auth: 'file'; authFile: ConfigT
  * Converts mosquitto's authentication and ACL settings. The strictest listener's become `plugins.auth`, so that a
  * listener which is added later is protected. Each listener with other settings gets a provider of its own.
  */
-export function convertAccess(
-  listeners: readonly Listener[],
-  { global, perListener, localOnly }: { global: Section; perListener: boolean; localOnly: boolean },
-  conversion: Conversion,
-): void {
+export function convertAccess(listeners: readonly Listener[], scope: Scope, conversion: Conversion): void {
+  const { global, localOnly } = scope
   const policies = new Map<Listener, Policy>()
   for (const listener of listeners) {
-    const policy = readPolicy(perListener ? listener.section : global, global, localOnly)
-    policy.anonymous = listener.section.flag('listener_allow_anonymous') ?? policy.anonymous
-    policy.plugin ??= listener.section.take('plugin_use')
+    const policy = readPolicy(listener, scope, conversion)
     policies.set(listener, policy)
     if (policy.plugin === undefined) continue
     const advice = /go-auth/.test(policy.plugin.value)
@@ -109,19 +113,51 @@ function providerOf({ anonymous, passwords, acl, dynamicSecurity, plugin }: Poli
   return { auth: 'file', authFile }
 }
 
-function readPolicy(section: Section, global: Section, localOnly: boolean): Policy {
-  const plugins = [...section.all('plugin'), ...global.all('global_plugin')]
-  const isDynamicSecurity = ({ value }: Directive) => /dynamic[_-]security\.\w+$/.test(value)
-  const plugin = plugins.find(isDynamicSecurity)
-  const dynamicSecurity = plugin && (section.take('plugin_opt_config_file') ?? global.take('plugin_opt_config_file'))
-  if (plugin && !dynamicSecurity) throw invalidSource(plugin, 'plugin_opt_config_file is missing')
-  return {
-    anonymous: section.flag('allow_anonymous') ?? localOnly,
-    passwords: section.take('password_file'),
-    acl: section.take('acl_file'),
-    dynamicSecurity,
-    plugin: plugins.find((each) => !isDynamicSecurity(each)),
+function readPolicy(
+  listener: Listener,
+  { global, plugins, perListener, localOnly }: Scope,
+  conversion: Conversion,
+): Policy {
+  const section = perListener ? listener.section : global
+  // mosquitto consults the plugins of all listeners first. In each section, `password_file` and `acl_file` come last.
+  const sources = [global, listener.section].flatMap((each) => [
+    ...plugins.of(each).flatMap((plugin) => (hasFile(plugin) ? { kind: plugin.kind, file: fileOptionOf(plugin) } : [])),
+    ...(['password_file', 'acl_file'] as const).flatMap((kind) => {
+      const file = each.take(kind)
+      return file ? { kind, file } : []
+    }),
+  ])
+  const firstOf = (kind: Plugin['kind']) => {
+    const [first, ...others] = sources.filter((source) => source.kind === kind).map(({ file }) => file)
+    for (const other of others.filter(({ value }) => value !== first!.value)) {
+      conversion.note(
+        'unconverted',
+        other,
+        `on the listener ${listener.name}, only the file at ${first!.where} applies`,
+      )
+    }
+    return first
   }
+  const [passwords, dynamicSecurity] = [firstOf('password_file'), firstOf('dynamic_security')]
+  if (dynamicSecurity && sources.find(({ kind }) => kind !== 'acl_file')!.file === passwords) {
+    conversion.note(
+      'permissive',
+      dynamicSecurity,
+      `its users can log in, although the file at ${passwords.where} decided that`,
+    )
+  }
+  const anonymous = section.flag('allow_anonymous') ?? localOnly
+  return {
+    anonymous: listener.section.flag('listener_allow_anonymous') ?? anonymous,
+    passwords,
+    acl: firstOf('acl_file'),
+    dynamicSecurity,
+    plugin: [...plugins.of(global), ...plugins.of(listener.section)].find(({ kind }) => kind === 'unknown')?.start,
+  }
+}
+
+function hasFile({ kind }: Plugin): boolean {
+  return kind === 'password_file' || kind === 'acl_file' || kind === 'dynamic_security'
 }
 
 /** Reports the access settings that have no effect on a listener whose users are those of dynamic security. */

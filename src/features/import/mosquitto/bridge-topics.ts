@@ -49,11 +49,15 @@ export function convertTopics(section: Section, conversion: Conversion): Record<
 }
 
 function readRoutes(directive: Directive, conversion: Conversion): Route[] {
-  const [pattern, ...rest] = wordsOf(directive) as [string, ...string[]]
+  // mosquitto 2.1 takes a pattern with spaces in quotes.
+  const [, quoted, tail = ''] = /^"([^" ]+ [^"]*)"(.*)$/.exec(directive.value) ?? []
+  const words = quoted === undefined ? wordsOf(directive) : [quoted, ...(tail.match(/\S+/g) ?? [])]
+  const [pattern, ...rest] = words as [string, ...string[]]
   const comment = rest.findIndex((word) => word.startsWith('#'))
   const [direction = 'out', level = '0', ...prefixes] = rest.slice(0, comment < 0 ? undefined : comment)
   const way = choiceOf({ ...directive, value: direction.toLowerCase() }, ['out', 'in', 'both'])
-  const qos = integerOf(directive, [0, 2], level)
+  // mosquitto reads any word in this place as the QoS, which is 0 unless the word begins with a number.
+  const qos = integerOf(directive, [0, 2], /^-?\d+/.exec(level)?.[0] ?? '0')
   const [local = '', remote = ''] = prefixes.map((prefix) => (prefix === '""' ? '' : prefix))
   if (pattern === '""') {
     conversion.note(

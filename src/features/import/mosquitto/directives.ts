@@ -23,7 +23,6 @@ export interface Directive extends Subject {
 const ALIASES = new Map([
   ['addresses', 'address'],
   ['auth_plugin', 'plugin'],
-  ['auth_opt_config_file', 'plugin_opt_config_file'],
   ['clientid', 'remote_clientid'],
   ['maximum_qos', 'max_qos'],
   ['password', 'remote_password'],

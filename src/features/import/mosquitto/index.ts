@@ -6,18 +6,19 @@ import { type Bridge, convertBridge } from './bridges.ts'
 import { type Directive, flagOf, integerOf, readDirectives, Section, wordsOf } from './directives.ts'
 import { convertLimits } from './limits.ts'
 import { convertListener, type Listener } from './listeners.ts'
+import { Plugins } from './plugins.ts'
 import { reportUnconverted } from './unconverted-directives.ts'
 
 const LISTENERS_MAX = 256
 
 /** The mosquitto directives that configure a listener. Each belongs to the preceding `listener` line. */
 const OF_LISTENER =
-  /^(bind_interface|ca(file|path)|certfile|ciphers(_tls1\.3)?|crlfile|enable_proxy_protocol|keyfile|listener_allow_anonymous|max_(connections|qos|topic_alias)|mount_point|plugin_use|protocol|proxy_protocol_\w+|psk_hint|require_certificate|socket_domain|tls_(engine|version)|use_\w+|websockets_origin)$/
+  /^(bind_interface|ca(file|path)|certfile|ciphers(_tls1\.3)?|crlfile|enable_proxy_protocol|keyfile|listener_allow_anonymous|max_(connections|qos|topic_alias)|mount_point|protocol|proxy_protocol_\w+|psk_hint|require_certificate|socket_domain|tls_(engine|version)|use_\w+|websockets_origin)$/
 /**
  * The mosquitto directives for authentication and access control. If `per_listener_settings` is true, each belongs to
  * the preceding `listener` line.
  */
-const OF_POLICY = /^(acl_file|allow_anonymous|password_file|plugin|plugin_opt_config_file)$/
+const OF_POLICY = /^(acl_file|allow_anonymous|password_file|plugin)$/
 /** The mosquitto directives that configure a bridge. Each belongs to the preceding `connection` line. */
 const OF_BRIDGE =
   /^(address|bridge_\w+|cleansession|keepalive_interval|local_clientid|notification\w+|remote_\w+|restart_timeout|start_type|topic)$/
@@ -31,6 +32,7 @@ interface Sections {
   defaultListener: Section
   listeners: { start: Directive; section: Section }[]
   bridges: Bridge[]
+  plugins: Plugins
   perListener: boolean
 }
 
@@ -41,11 +43,14 @@ interface Sections {
 export function convertMosquitto(file: string, text: string, hostName: string, conversion: Conversion): void {
   const directives = readDirectives(file, text, conversion)
   const sections = splitSections(directives)
-  const { global, perListener } = sections
+  const { global, plugins, perListener } = sections
   const { listeners, localOnly } = convertListeners(file, sections, conversion)
-  convertAccess(listeners, { global, perListener, localOnly }, conversion)
-  addIpv6Loopback(listeners, localOnly, conversion)
+  convertAccess(listeners, { global, plugins, perListener, localOnly }, conversion)
+  for (const { name, config, ipv6 } of listeners) {
+    if (ipv6) conversion.set(`mqtt.listeners.${name}-ipv6`, { ...config, ...ipv6 })
+  }
   convertLimits(global, listeners, conversion)
+  plugins.convertOthers(conversion)
   const names = new Set<string>()
   for (const bridge of sections.bridges) {
     const name = uniqueName(
@@ -62,12 +67,21 @@ export function convertMosquitto(file: string, text: string, hostName: string, c
 
 function splitSections(directives: readonly Directive[]): Sections {
   const global = new Section()
-  const sections: Sections = { global, defaultListener: new Section(), listeners: [], bridges: [], perListener: false }
+  const sections: Sections = {
+    global,
+    defaultListener: new Section(),
+    listeners: [],
+    bridges: [],
+    plugins: new Plugins(),
+    perListener: false,
+  }
   let policy: string | null = null
   for (const directive of directives) {
     const { name } = directive
     if (OF_POLICY.test(name)) policy ??= name
     const listener = sections.listeners.at(-1)?.section ?? sections.defaultListener
+    const scopes = { plugin: sections.perListener ? listener : global, global_plugin: global, plugin_use: listener }
+    if (sections.plugins.read(directive, scopes)) continue
     if (name === 'listener' || name === 'connection') {
       const [list, max] = name === 'listener' ? [sections.listeners, LISTENERS_MAX] : [sections.bridges, CONNECTORS_MAX]
       if (list.length === max) throw invalidSource(directive, `FlockMQ supports at most ${max}`)
@@ -107,7 +121,7 @@ function convertListeners(
   const localOnly = found.length === 0 && !port && !address
   if (port || address || localOnly) {
     const subject = port ?? address ?? { where: file, name: 'default listener' }
-    const host = localOnly ? '127.0.0.1' : address && wordsOf(address)[0]
+    const host = localOnly ? 'localhost' : address && wordsOf(address)[0]
     found.unshift({ subject, section: defaultListener, port: port ? integerOf(port, [1, 65_535]) : 1883, host })
     if (localOnly)
       conversion.note('changed', subject, 'there is no listener, so only this machine can connect, as in mosquitto 2')
@@ -117,15 +131,6 @@ function convertListeners(
   for (const { name, config } of listeners) conversion.set(`mqtt.listeners.${name}`, config)
   for (const name of ['tcp', 'ws']) if (!names.has(name)) conversion.set(`mqtt.listeners.${name}.enabled`, false)
   return { listeners, localOnly }
-}
-
-/** mosquitto listens on both loopback addresses for `localhost` and for its default listener. FlockMQ needs one listener for each. */
-function addIpv6Loopback(listeners: readonly Listener[], localOnly: boolean, conversion: Conversion): void {
-  for (const { name, config } of listeners) {
-    if (!localOnly && config.host !== 'localhost') continue
-    config.host = '127.0.0.1'
-    if (conversion.source.hasIpv6) conversion.set(`mqtt.listeners.${name}-ipv6`, { ...config, host: '::1' })
-  }
 }
 
 function findDatabase(global: Section, conversion: Conversion): void {

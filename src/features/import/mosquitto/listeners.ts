@@ -1,5 +1,6 @@
 import { isTls13Suite, TLS_VERSIONS } from '../../../rpc/tls/tls-policy.ts'
 import { type ConfigTree, type Conversion, invalidSource, type Subject } from '../conversion.ts'
+import { type Binding, bindingsOf } from './addresses.ts'
 import { caFileOf, choiceOf, integerOf, pathOf, type Section, wordsOf } from './directives.ts'
 import { chainFileOf } from './server-chain.ts'
 
@@ -12,6 +13,8 @@ export interface Listener {
    */
   name: string
   config: ConfigTree
+  /** Set if the listener has an IPv6 address besides the IPv4 address in `config`. */
+  ipv6?: Binding | undefined
   /** True if this mosquitto listener authenticates clients by their certificate alone, without a password. */
   certificateLogin: boolean
 }
@@ -23,14 +26,11 @@ export interface Listener {
 const BLOCKERS: Readonly<Record<string, string>> = {
   mount_point: 'FlockMQ has no mount points; put these clients in a tenant of their own',
   psk_hint: 'FlockMQ has no TLS-PSK; use certificates or passwords',
-  bind_interface: "set the listener's host to the address of that interface",
   tls_engine: 'FlockMQ reads private keys only from PEM files',
 }
 const BLOCKING_FLAGS: Readonly<Record<string, string>> = {
   use_subject_as_username:
     'FlockMQ takes the user from one field of the subject; set tls.userFromCert and adapt the ACL',
-  use_username_as_clientid:
-    'FlockMQ cannot force the client id to be the user name, so a client could choose any id and gain its %c access',
   proxy_protocol_v2_require_tls: 'FlockMQ does not check that the proxy used TLS',
 }
 
@@ -55,16 +55,26 @@ export function convertListener(
   const isWebSocket = protocol === 'websockets'
   const type = port === 0 ? 'unix' : isWebSocket ? (secure ? 'wss' : 'ws') : secure ? 'tls' : 'tcp'
   const config: ConfigTree = { type }
-  const listener = { subject, section, name: nameOf(type), config, certificateLogin: false }
+  const listener: Listener = { subject, section, name: nameOf(type), config, certificateLogin: false }
   if (port === 0) config.path = host
-  else Object.assign(config, { host: hostOf(listener, host, conversion), port })
+  else {
+    const [binding, ipv6] = bindingsOf({ subject, section, host }, conversion)
+    Object.assign(config, binding, { port })
+    listener.ipv6 = ipv6
+    if (binding === undefined) {
+      const reason = "this machine has no address on that interface; set the listener's host"
+      disableListener(listener, section.take('bind_interface') ?? subject, reason, conversion)
+    }
+  }
+  if (section.flag('use_username_as_clientid')) config.clientIdFromUser = true
   if (secure) config.tls = convertTls(listener, conversion)
   else {
     const required = section.takeIf('require_certificate', true)
     if (required) disableListener(listener, required, 'it has no certfile and keyfile', conversion)
   }
   if (protocol === 'http_api') disableListener(listener, protocolLine!, "use FlockMQ's own HTTP API", conversion)
-  if (isWebSocket) {
+  if (isWebSocket && port === 0) disableListener(listener, protocolLine!, 'WebSocket needs a TCP port', conversion)
+  else if (isWebSocket) {
     config.path = '*'
     const origins = section.all('websockets_origin').map(({ value }) => value)
     if (origins.length > 0) config.origins = origins
@@ -81,20 +91,6 @@ export function convertListener(
     if (directive) disableListener(listener, directive, reason, conversion)
   }
   return listener
-}
-
-function hostOf({ section, subject }: Listener, host: string | undefined, conversion: Conversion): string {
-  const line = section.take('socket_domain')
-  const domain = line && choiceOf(line, ['ipv4', 'ipv6'])
-  if (host === '::' || (host === undefined && domain === 'ipv6')) {
-    conversion.note('permissive', subject, 'the host "::" also accepts IPv4 clients')
-    return '::'
-  }
-  if (host === undefined && domain === undefined) {
-    if (conversion.source.hasIpv6) return '::'
-    conversion.note('changed', subject, 'listens on IPv4 only, because this machine has no IPv6; the host "::" adds it')
-  }
-  return host ?? '0.0.0.0'
 }
 
 function convertTls(listener: Listener, conversion: Conversion): ConfigTree {

@@ -32,7 +32,7 @@ const NOTES: readonly DirectiveNote[] = [
   [/^use_identity_as_username$/, 'unconverted', 'it has no effect without a TLS listener', true],
   [/^psk_file$/, 'unconverted', 'FlockMQ has no TLS-PSK'],
   [/^http_dir$/, 'unconverted', 'listeners serve no files'],
-  [/^(plugin_(opt_|load)|auth_opt_|auth_plugin_deny)/, 'unconverted', 'FlockMQ cannot load mosquitto plugins'],
+  [/^(plugin_opt_|auth_opt_|auth_plugin_deny)/, 'unconverted', 'this option of a mosquitto plugin has no equivalent'],
   [/^(idle_timeout|threshold|local_cleansession|bridge_\w+)$/, 'unconverted', 'it has no effect on the connector'],
   [/^local_(clientid|username|password)$/, 'unneeded', 'a connector needs no local login'],
   [/^(log_\w+|connection_messages|websockets_log_level)$/, 'unneeded', 'logging is configured under "log"'],

@@ -327,6 +327,7 @@ export function expiryDue(txn: InboxTxn, inbox: InboxState, { dueMs }: DueComman
  */
 function endWithWill(txn: InboxTxn, inbox: InboxState, session: Session, reason: 'expired' | 'removed'): void {
   const moment = reason === 'expired' ? 'ended' : reason
+  if (reason === 'expired' && session.expirySeconds > 0) txn.count.expired++
   settleWill(txn, inbox, session.incarnation, { moment, expirySeconds: session.expirySeconds, cleanStart: false })
   endSession(txn, inbox, session, reason, subscriptionsOf(txn, inbox, session))
 }

@@ -129,6 +129,8 @@ export class LocalTable {
   #nextDeferred = this.#deferred.values()
   #removalsInFlight = 0
   subscriptions = 0
+  /** How many of the subscriptions are shared. */
+  members = 0
   readonly watch: MessageWatch
   readonly quotas: QuotaIndex
   /** The memory of all subscriptions, also of persistent sessions. */
@@ -387,6 +389,7 @@ export class LocalTable {
 
   #count(tenant: TenantId, table: TenantTable, subscriptions: number, members: number): void {
     this.subscriptions += subscriptions
+    this.members += members
     table.subscriptions += subscriptions
     table.members += members
     const { transientSubscriptions, sharedSubscriptions } = this.quotas.of(tenant).totals

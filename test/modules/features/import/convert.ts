@@ -21,8 +21,12 @@ function inMemory(files: Record<string, string>, hasIpv6 = false): Conversion {
   }
   const list = (directory: string) =>
     [...texts.keys()].filter((path) => dirname(path) === directory).map((path) => basename(path))
+  const interfaces = new Map([
+    ['lo', ['127.0.0.1', ...(hasIpv6 ? ['::1'] : [])]],
+    ['eth0', ['192.0.2.1', '192.0.2.2', ...(hasIpv6 ? ['fe80::1', '2001:db8::1'] : [])]],
+  ])
   return new Conversion(
-    { read, list, hasIpv6, locate: (path) => resolve('/old', path), exists: (path) => texts.has(path) },
+    { read, list, interfaces, locate: (path) => resolve('/old', path), exists: (path) => texts.has(path) },
     '/new',
   )
 }

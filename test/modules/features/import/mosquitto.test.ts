@@ -76,6 +76,16 @@ describe('mosquitto.conf', () => {
     ['listener 1883\nsocket_domain ipv4', ['0.0.0.0']],
     ['listener 1883 localhost', ['127.0.0.1', '::1']],
     ['', ['127.0.0.1', '::1']],
+    ['listener 1883 0.0.0.0\nlistener 1883 ::', ['0.0.0.0', '::']],
+    ['listener 1883 ::0\nlistener 1883 127.0.0.1', ['::', '127.0.0.1']],
+    ['listener 1883\nsocket_domain ipv6\nlistener 1883\nsocket_domain ipv4', ['::', '0.0.0.0']],
+    ['listener 1 localhost\nsocket_domain ipv4\nlistener 1 localhost\nsocket_domain ipv6', ['127.0.0.1', '::1']],
+    ['listener 1883 eth0', ['192.0.2.1', '2001:db8::1']],
+    ['listener 1883\nbind_interface eth0', ['192.0.2.1', '2001:db8::1']],
+    ['listener 1883\nbind_interface lo\nsocket_domain ipv4', ['127.0.0.1']],
+    ['listener 1883 192.0.2.2\nbind_interface eth0', ['192.0.2.2']],
+    ['allow_anonymous true\nlistener 1883 fe80::1%eth0', ['fe80::1%eth0']],
+    ['listener 0 /run/mqtt.sock\nprotocol websockets', []],
   ])('on a machine with IPv6, %j listens on %j', (text, hosts) => {
     const conversion = fromMosquitto(text, {}, true)
     expect(listenersOf(conversion).map(({ host }) => host)).toEqual(hosts)
@@ -107,6 +117,21 @@ describe('mosquitto.conf', () => {
     expect(config.connectors).toMatchObject({ up: { clientId: 'host.up' } })
   })
 
+  test.each([
+    ['topic status/+ in "" ""', { filter: 'status/+', qos: 0 }],
+    ['topic status/+ in 1 "" ""', { filter: 'status/+', qos: 1 }],
+    ['topic status/+ in "" local/ ""', { filter: 'status/+', qos: 0, localPrefix: 'local/' }],
+    ['topic "hall 1/+" in 1 "" site/', { filter: 'hall 1/+', qos: 1, remotePrefix: 'site/' }],
+  ])('%s is read as mosquitto reads it', (line, rule) => {
+    expect(fromMosquitto(BRIDGE + line).config).toHaveProperty('connectors.b.in', [rule])
+  })
+
+  test('use_username_as_clientid applies to its listener only', () => {
+    const conversion = fromMosquitto('listener 1\nuse_username_as_clientid true\nlistener 2')
+    expect(listenersOf(conversion).map(({ clientIdFromUser }) => clientIdFromUser)).toEqual([true, undefined])
+    expect([...problemsOf(conversion), ...notesOf(conversion, 'unconverted')]).toEqual([])
+  })
+
   test('of two inbound topics, the one that covers the other is kept, with the higher QoS', () => {
     const conversion = fromMosquitto(`${BRIDGE}topic a/b in 1\ntopic a/# in 0\ntopic a/c in 0`)
     expect(conversion.config.connectors).toMatchObject({ b: { in: [{ filter: 'a/#', qos: 1 }] } })
@@ -125,7 +150,6 @@ describe('mosquitto.conf', () => {
     'psk_hint x',
     'bind_interface eth1',
     'use_subject_as_username true',
-    'use_username_as_clientid true',
     'plugin go-auth.so',
   ])('%s disables the listener', (line) => {
     const conversion = fromMosquitto(`allow_anonymous true\n${MUTUAL_TLS}${line}`)

@@ -71,7 +71,7 @@ test.each<[string, Partial<ListenerOptions>, Act, RegExp]>([
   ['a wrong origin', WS, upgrade('/mqtt', 'Origin: https://other.example'), /the origin "https:\/\/other.example"/],
   ['no subprotocol', WS, upgrade('/mqtt'), /did not offer the subprotocol/],
   ['no WebSocket key', WS, upgrade('/mqtt', 'Sec-WebSocket-Protocol: mqtt'), /Sec-WebSocket-Key/],
-  ['a large header', WS, upgrade('/mqtt', `Cookie: ${'a'.repeat(9_000)}`), /larger than 8192 bytes$/],
+  ['a large header', WS, upgrade('/mqtt', `Cookie: ${'a'.repeat(66_000)}`), /larger than 65536 bytes$/],
   [
     'no PROXY header',
     { proxyProtocol: 'required' },

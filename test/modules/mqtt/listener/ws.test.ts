@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs'
 import { connect as connectTls } from 'node:tls'
 import { afterAll, describe, expect, test } from 'vitest'
 import { WebSocket } from 'ws'
+import { CallerMemory } from '../../../../src/rpc/access/caller-memory.ts'
 import { until } from '../../../support/wait.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 import { Authority, Client, cleanup, dial, NO_TLS, open } from './harness.ts'
@@ -110,6 +111,32 @@ describe('ws', () => {
     await until(() => seen.length === 2)
   })
 
+  test('60 KB of cookies are accepted, and are charged only until the upgrade', async () => {
+    const callerMemory = new CallerMemory()
+    const { listener, seen } = await open({ type: 'ws' }, { callerMemory })
+    const client = dial(listener)
+    client.socket.write(`${REQUEST.slice(0, -2)}Cookie: a=${'x'.repeat(60_000)}`)
+    await until(() => callerMemory.heldBytes > 60_000)
+    client.socket.write('\r\n\r\n')
+    client.socket.write('\x82\x85\0\0\0\0hello', 'latin1')
+    await until(() => seen[0]?.text() === 'hello')
+    expect(callerMemory.heldBytes).toBe(0)
+  })
+
+  test('incomplete headers stay within the memory for clients without a login, and others still connect', async () => {
+    const allowedBytes = 100_000
+    const callerMemory = new CallerMemory(8 * allowedBytes)
+    const { listener, seen } = await open({ type: 'ws' }, { callerMemory })
+    const slow = Array.from({ length: 5 }, () => dial(listener))
+    for (const { socket } of slow) socket.write(`GET /mqtt HTTP/1.1\r\nCookie: ${'x'.repeat(40_000)}`)
+    await until(() => listener.counters.httpRefused === 3 && callerMemory.heldBytes > 80_000)
+    expect(callerMemory.heldBytes).toBeLessThanOrEqual(allowedBytes)
+    connect(listener.port, { headers: { cookie: `a=${'x'.repeat(9_000)}` } })
+    await until(() => seen.length === 1)
+    for (const { socket } of slow) socket.destroy()
+    await until(() => callerMemory.heldBytes === 0)
+  })
+
   test('plain HTTP, garbage, oversized headers and silent clients are closed and counted', async () => {
     const clock = new ManualClock()
     const { listener, seen } = await open({ type: 'ws' }, { clock, handshakeTimeoutMs: 100 })
@@ -121,7 +148,7 @@ describe('ws', () => {
     mqtt.socket.write(Buffer.from('100c00044d5154540402003c0000', 'hex'))
     await until(() => mqtt.closed)
     const endless = dial(listener)
-    endless.socket.write(`GET /mqtt HTTP/1.1\r\nX: ${'x'.repeat(9000)}`)
+    endless.socket.write(`GET /mqtt HTTP/1.1\r\nX: ${'x'.repeat(66_000)}`)
     await until(() => endless.closed)
     await until(() => listener.counters.httpRefused === 3)
     const slow = dial(listener)
