@@ -256,7 +256,6 @@ export const SOCKETS: readonly string[] = [
   'modules/features/groups/backup',
   'modules/features/groups/commands',
   'modules/features/groups/restore-replace',
-  'modules/features/import/command',
   'modules/features/messages/network',
   'modules/features/notes',
   'modules/features/rules/api',

@@ -47,6 +47,8 @@ beforeAll(async () => {
         tokens: { type: 'http', port: 0, auth: 'jwt' },
         filed: { type: 'http', port: 0, auth: 'file', authFile: { path: usersFile }, trustedProxies: ['127.0.0.1'] },
         proxiedMqtt: { type: 'tcp', port: 0, proxyProtocol: 'required' },
+        namedHttp: { type: 'http', port: 0, clientIdFromUser: true },
+        namedMqtt: { type: 'tcp', port: 0, clientIdFromUser: true },
         local: { type: 'unix', path: socketPath },
       },
     },
@@ -507,5 +509,24 @@ describe('networks', () => {
     const { limits } = JSON.parse(await api('GET', '/tenants/to/users/kept'))
     expect(limits).toEqual({ connectionsMax: 2, networks: ['10.0.0.0/8', 'fd00::/8'] })
     expect(await api('GET', '/tenants/from/user-export?format=mosquitto')).toContain('limited to networks')
+  })
+})
+
+describe('clientIdFromUser', () => {
+  test("a request cannot choose another id than its user's name", async () => {
+    await addUser('named', { roles: ['device'] })
+    const options = { user: 'named', listener: 'namedHttp', body: 'x' }
+    expect(await send('POST /devices/other/a?clientId=other', options)).toMatchObject({ status: 403 })
+    expect(await send('POST /devices/named/a?clientId=other', options)).toMatchObject({ status: 200 })
+  })
+
+  test('a name that is bound to another user as its id is refused, also if the broker assigns it', async () => {
+    await addUser('backend')
+    await addUser('owner-of-backend', { clientId: 'backend' })
+    const login = { username: 'backend', password: 'secret', protocolVersion: 5, reconnectPeriod: 0 } as const
+    for (const clientId of ['', 'chosen']) {
+      const connecting = connectAsync(`mqtt://127.0.0.1:${addressOf('namedMqtt').port}`, { ...login, clientId })
+      await expect(connecting).rejects.toMatchObject({ code: 0x87 })
+    }
   })
 })
