@@ -46,6 +46,7 @@ const SHARED_WITH_CONSOLE = [
   'src/domain/field-path.ts',
   'src/stream/fields/held-value.ts',
   'src/stream/fields/mean.ts',
+  'src/features/stream/stream-end.ts',
   'src/domain/stream-size-limit.ts',
   ...['exact-json', 'fields', 'json', 'numbers', 'tokens'].map((name) => `src/domain/payload/${name}.ts`),
   'src/features/users/secrets-csv.ts',

@@ -1,6 +1,7 @@
 import type { DeviceSecret } from '../auth/device-secrets.ts'
 import { InterruptedImport } from '../auth/device-secrets.ts'
 import { BrokerError, type ErrorCode } from '../base/errors.ts'
+import { VersionConflict } from '../base/version-check.ts'
 import { TenantInactive } from '../domain/refusals.ts'
 import { InvalidRule, type RuleProblem } from '../rules/contract.ts'
 
@@ -67,6 +68,8 @@ export interface Problem {
   secrets?: DeviceSecret[]
   /** Set if the request was refused for the state of its tenant. */
   tenantState?: TenantInactive['state']
+  /** Set if the request's `version` is outdated. */
+  currentVersion?: number
 }
 
 export function problemOf(code: ProblemCode, detail: string): Problem {
@@ -98,6 +101,8 @@ export function problemOfError(error: unknown): Problem | null {
   if (error instanceof InvalidRule) return { ...problemOf(error.code, error.message), mistake: error.detail }
   if (error instanceof InterruptedImport) return { ...problemOf(error.code, error.message), secrets: error.secrets }
   if (error instanceof TenantInactive) return { ...problemOf(error.code, error.message), tenantState: error.state }
+  if (error instanceof VersionConflict)
+    return { ...problemOf(error.code, error.message), currentVersion: error.currentVersion }
   if (error instanceof BrokerError || error instanceof HttpError) return problemOf(error.code, error.message)
   const { code = '', message, statusCode = 500 } = error as Error & { code?: string; statusCode?: number }
   if (statusCode < 400 || statusCode > 499) return null

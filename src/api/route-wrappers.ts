@@ -14,11 +14,11 @@ export function withGateChecks(routes: readonly ApiRoute[], meta: Pick<MetaSetti
   })
 }
 
-/** Wraps HTTP API routes so that their error messages show node names instead of node ids. */
+/** Wraps HTTP API routes so that their errors show node names instead of node ids, also those within a result. */
 export function withNodeNamesInErrors(routes: readonly ApiRoute[], names: Pick<NodeNames, 'replaceIds'>): ApiRoute[] {
   const withNames: Wrapper = async (handle) => {
     try {
-      return await handle()
+      return withNamedErrors(await handle(), names)
     } catch (error) {
       if (!(error instanceof BrokerError)) throw error
       const message = names.replaceIds(error.message)
@@ -26,6 +26,18 @@ export function withNodeNamesInErrors(routes: readonly ApiRoute[], names: Pick<N
     }
   }
   return routes.map((route) => wrapped(route, withNames))
+}
+
+/** Replaces the ids in a result's own fields `error` and `…Error`, and in the errors of its `silent` nodes. */
+function withNamedErrors<Result>(result: Result, names: Pick<NodeNames, 'replaceIds'>): Result {
+  let named = result
+  for (const key in result) {
+    const value: unknown = result[key]
+    if (typeof value === 'string' && /^error$|Error$/.test(key)) named = { ...named, [key]: names.replaceIds(value) }
+    else if (key === 'silent' && Array.isArray(value) && value.length > 0)
+      named = { ...named, silent: value.map((node) => withNamedErrors(node, names)) }
+  }
+  return named
 }
 
 function wrapped(route: ApiRoute, wrapper: Wrapper): ApiRoute {

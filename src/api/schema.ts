@@ -66,6 +66,12 @@ export const COUNT = field('integer')
 export const FLAG = field('boolean')
 export const TEXTS = list(TEXT)
 
+export const VERSION = field('integer', 'Changes with every edit. An update can be made conditional on it.')
+export const IF_VERSION = Type.Integer({
+  minimum: 0,
+  description: 'The `version` that was read. If it has changed since then, the request fails with 409.',
+})
+
 export const SILENT = list(
   object({ node: TEXT, error: TEXT }),
   'Nodes that did not respond. Their data is missing from the result.',

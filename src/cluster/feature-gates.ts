@@ -147,6 +147,8 @@ export const FEATURE_GATES = {
   'console-sessions': '0.9.0',
   /** A role `default` that is not stored allows nothing. An older node would grant full access. */
   'default-role': '0.9.0',
+  /** Adds `purgeUpTo` to the command `discard`. */
+  'bounded-purge': '0.9.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

@@ -428,8 +428,14 @@ export interface ConnectorControl {
   /**
    * Replaces a connector's definition. A secret that is omitted or masked in `input` keeps its stored value. A secret
    * that is set to null is removed. `warnings` says how the change affects queued messages.
+   * @param version the version that the stored connector must have
    */
-  update(tenant: TenantId, name: string, input: unknown): Promise<ConnectorView & { warnings: string[] }>
+  update(
+    tenant: TenantId,
+    name: string,
+    input: unknown,
+    version?: number,
+  ): Promise<ConnectorView & { warnings: string[] }>
   setPaused(tenant: TenantId, name: string, paused: boolean): Promise<ConnectorView>
   /** Makes a bridge use the default client id that it had in another cluster, and reconnects it. */
   setOriginCluster(tenant: TenantId, name: string, clusterId: string): Promise<void>

@@ -19,6 +19,7 @@ import { isShared, isValidTopicFilter } from '../domain/topic.ts'
 import type { ConnectorDefinition } from './contract.ts'
 import { CLIENT_EVENT_TYPES, clientEventTypes } from './event-types.ts'
 import { CONNECTOR_TYPES, KIND_LABELS, KINDS, kindOf } from './kinds.ts'
+import { maskHeader, unmaskHeaders, unmaskUrls } from './masks.ts'
 import { COMMON_OPTIONS, type DefinitionProblem } from './options.ts'
 
 /** Maximum connectors in a cluster. */
@@ -273,23 +274,20 @@ function readScalar(
     problems.push({ key, problem: `must be ${parsed.allowed}${parsed.cause === null ? '' : ` (${parsed.cause})`}` })
     return spec.default
   }
-  const stored = [previous ?? []].flat()
-  const unmask = (item: unknown, index = 0): unknown => {
-    if (typeof item !== 'string' || !item.includes(MASK)) return item
-    // The API shows secrets masked. If the user sends a masked value back, it means "keep the stored value", so look
-    // that value up. In a list, several stored values can look the same when masked, so try the one at the same index
-    // first.
-    const original = [stored[index], ...stored].find(
-      (old) => old === item || (old !== undefined && redactValue(spec, old) === item),
-    )
-    if (original !== undefined && (index < stored.length || !isSecret(spec))) return original
-    problems.push({
-      key,
-      problem: `contains ${MASK}, the mask for a secret, but there is no stored secret to keep in its place; write the actual value`,
-    })
-    return item
-  }
-  return Array.isArray(parsed.value) ? parsed.value.map(unmask) : unmask(parsed.value)
+  const given: unknown[] = [parsed.value].flat()
+  if (!given.some((item) => typeof item === 'string' && item.includes(MASK))) return parsed.value
+  const kept = unmask(spec, given as string[], [previous ?? []].flat() as string[])
+  if (!kept.includes(undefined)) return Array.isArray(parsed.value) ? kept : kept[0]
+  const cause = 'there is no stored secret to keep in its place, or more than one'
+  problems.push({ key, problem: `contains ${MASK}, the mask for a secret, but ${cause}; write the actual value` })
+  return parsed.value
+}
+
+/** The API shows secrets masked. A mask that is sent back stands for the stored value. */
+function unmask(spec: ScalarOption, given: readonly string[], stored: readonly string[]): (string | undefined)[] {
+  if (!isSecret(spec)) return unmaskUrls(given, stored)
+  if (spec.type === 'list') return unmaskHeaders(given, stored)
+  return [given[0] === MASK || given[0] === stored[0] ? stored[0] : undefined]
 }
 
 function findMissing(table: OptionTable, values: Values, path: string): DefinitionProblem[] {
@@ -313,7 +311,7 @@ function redactValue(spec: OptionSpec, value: unknown): unknown {
   if (spec.type === 'group') return redactTable(spec.options, value as Values)
   if (spec.type === 'records') return (value as Values[]).map((entry) => redactTable(spec.entries, entry))
   if (!isSecret(spec) || value === null) return maskUrls(value)
-  return Array.isArray(value) ? value.map(() => MASK) : MASK
+  return Array.isArray(value) ? value.map(maskHeader) : MASK
 }
 
 function keyOf(path: string, name: string | number): string {

@@ -11,7 +11,26 @@ export interface Route {
 type Query = Readonly<Record<string, string | number | null | undefined>>
 
 export const route = new Store(parse(location.hash))
-addEventListener('hashchange', () => route.set(parse(location.hash)))
+/** Set by a page with a form. It decides whether another page opens, by calling `leave` now, later or never. */
+export const leaveGuard = new Store<((leave: () => void) => void) | null>(null)
+let shownHash = location.hash
+addEventListener('hashchange', follow)
+
+/** Shows the view in the URL. Until the guard of the current page agrees, the URL is that page's again. */
+function follow(): void {
+  const { hash } = location
+  if (hash === shownHash) return
+  const pageOf = ({ path, query }: Route) => JSON.stringify([path, query.tenant, 'new' in query])
+  if (leaveGuard.value === null || pageOf(parse(hash)) === pageOf(route.value)) return show(hash)
+  history.replaceState(null, '', shownHash)
+  leaveGuard.value(() => show(hash))
+}
+
+function show(hash: string): void {
+  if (hash !== location.hash) history.replaceState(null, '', hash || '#')
+  shownHash = location.hash
+  route.set(parse(shownHash))
+}
 
 function parse(hash: string): Route {
   const [, path = '', search = ''] = /^#?\/?([^?]*)\??(.*)$/s.exec(hash)!
@@ -49,13 +68,12 @@ export function href(path: readonly string[], query: Query = {}): string {
 /** Opens a view and adds it to the browser's history. */
 export function navigate(path: readonly string[], query: Query = {}): void {
   location.hash = href(path, query)
-  route.set(parse(location.hash))
+  follow()
 }
 
 /** Changes some query parameters of the current view, without a new history entry. */
 export function setQuery(changes: Query): void {
-  history.replaceState(null, '', href(route.value.path, { ...route.value.query, ...changes }))
-  route.set(parse(location.hash))
+  show(href(route.value.path, { ...route.value.query, ...changes }))
 }
 
 /**

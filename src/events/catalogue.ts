@@ -51,6 +51,7 @@ export const DROP_REASONS = [
 export type DropReason = (typeof DROP_REASONS)[number]
 
 const TOPIC_AND_QOS = { topic: 'string', qos: 'number' } as const
+const USER = { user: 'string' } as const
 const FILTER = { filter: 'string', qos: 'number' } as const
 /**
  * Events about an in-flight message include its packet id, so that the events of the same delivery can be matched up.
@@ -172,7 +173,7 @@ export const EVENTS = {
     perMessage: true,
     detail: { ...TOPIC_AND_QOS, bytes: 'number', receivers: 'number' },
   },
-  'publish.denied': { level: 'info', sentence: 'Publish not authorized', detail: TOPIC_AND_QOS },
+  'publish.denied': { level: 'info', sentence: 'Publish not authorized', detail: { ...TOPIC_AND_QOS, ...USER } },
   'publish.refused': {
     level: 'info',
     sentence: 'Publish refused by a rule',
@@ -231,7 +232,7 @@ export const EVENTS = {
 
   // Subscription events
   'subscribe.acknowledged': { level: 'debug', sentence: 'Subscription added', detail: FILTER },
-  'subscribe.denied': { level: 'info', sentence: 'Subscription not authorized', detail: FILTER },
+  'subscribe.denied': { level: 'info', sentence: 'Subscription not authorized', detail: { ...FILTER, ...USER } },
   'subscribe.failed': {
     level: 'warn',
     sentence: 'Subscription failed',
@@ -239,7 +240,11 @@ export const EVENTS = {
     detail: FILTER,
   },
   'unsubscribe.acknowledged': { level: 'debug', sentence: 'Subscription removed', detail: { filter: 'string' } },
-  'unsubscribe.denied': { level: 'info', sentence: 'Unsubscribe not authorized', detail: { filter: 'string' } },
+  'unsubscribe.denied': {
+    level: 'info',
+    sentence: 'Unsubscribe not authorized',
+    detail: { filter: 'string', ...USER },
+  },
   'stream.missed': {
     level: 'warn',
     sentence: 'Stream reader fell behind the retention: skipping deleted records',

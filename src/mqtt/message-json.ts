@@ -31,7 +31,7 @@ export interface MessageInput {
 }
 
 /** The result of one message in a batch. `error` and `code` are set if it was not published. */
-export type BatchPublishResult = PublishResponse & { error?: string; code?: string }
+export type BatchPublishResult = Omit<PublishResponse, 'note'> & { error?: string; code?: string }
 
 export function fromMessageJson(given: MessageInput): Message {
   return {

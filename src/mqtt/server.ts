@@ -108,7 +108,7 @@ export class MqttServiceServer implements rpc.MqttRpc {
     const owner = checkTenant(tenant)
     if (messages.length === 0 || messages.length > BATCH_MAX)
       throw invalidField('messages', `1 to ${BATCH_MAX} messages`)
-    const succeeded = (response: rpc.PublishResponse) => ({ ...response, error: null, code: null })
+    const succeeded = ({ reasonCode, reason }: rpc.PublishResponse) => ({ reasonCode, reason, error: null, code: null })
     const published = this.#parts.publisher.publishAll(owner, messages.map(checkMessage), byTenantToken)
     return { outcomes: await Promise.all(published.map((each) => each.then(succeeded, failedOutcome))) }
   }

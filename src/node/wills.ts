@@ -76,7 +76,7 @@ export class Wills implements WillPublisher {
     // Permissions and reserved topics may have changed since CONNECT.
     const sender = user === null ? null : { user, clientId: client, listener }
     if (this.#router.authorize('will', tenant, will, sender) !== true)
-      return this.#router.reportDenied(tenant, client, will)
+      return this.#router.reportDenied(tenant, client, user ?? '', will)
     // Give the will the current time as its timestamp, because its Message Expiry Interval counts from publication
     // [MQTT 5.0 3.1.3.2.4]. If the will is published late, use a time shortly after it was due instead. The retained
     // message with the newest timestamp wins, so a late will could otherwise overwrite one that the client has

@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { validateTenant } from '../../auth/identity.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { isMapping } from '../../base/options/mapping.ts'
+import { checkVersion } from '../../base/version-check.ts'
 import type { TenantId } from '../../domain/ids.ts'
 import type { DeadLetter } from '../../inbox/index.ts'
 import type {
@@ -90,9 +91,15 @@ export class ConnectorOperations implements ConnectorControl {
     return this.#applied(record)
   }
 
-  async update(tenant: TenantId, name: string, input: unknown): Promise<ConnectorView & { warnings: string[] }> {
+  async update(
+    tenant: TenantId,
+    name: string,
+    input: unknown,
+    version?: number,
+  ): Promise<ConnectorView & { warnings: string[] }> {
     const record = await this.#catalog.change(checkedKey(tenant, name), (stored) => {
       const current = stored ?? notFound(tenant, name)
+      checkVersion(`connector "${name}"`, version, current.version)
       const update = () => this.#catalog.redefined(current, parseFor(tenant, input, current.definition))
       return this.#catalog.updated(current, fieldsOf, update, () => this.#editable(current))
     })

@@ -3,6 +3,7 @@
 import { type AnyInput, httpCallOf, type Input, type Operation, type Result } from '../../api-client/client.ts'
 import { formatBytes } from '../format.ts'
 import { Store } from '../store.ts'
+import { inConsoleWords } from '../wording.ts'
 
 /**
  * The argument list for calling an API operation. The `input` argument is optional if the operation has no required
@@ -91,7 +92,8 @@ export async function send(name: Operation, input: object = {}, signal?: AbortSi
 export async function errorOf(response: Response): Promise<ApiError> {
   const { status } = response
   const problem = (await response.json().catch(() => null)) as { code?: unknown; detail?: unknown } | null
-  if (typeof problem?.code === 'string') return new ApiError(problem.code, status, String(problem.detail), problem)
+  if (typeof problem?.code === 'string')
+    return new ApiError(problem.code, status, inConsoleWords(String(problem.detail)), problem)
   // The node sends every error as a JSON problem document. This response is not one, so it must come from a proxy.
   if (status >= 502 && status <= 504) return unreachable()
   return new ApiError(

@@ -7,7 +7,7 @@ const POLL_MS = 3000
 /** Maximum delay before a failed request is retried. */
 const RETRY_MS = 2000
 
-/** Data that is loaded from the API. After a failed refresh it has both the old `data` and the `error`. */
+/** Data that is loaded from the API. After a failed refresh it has both the old `data` and the `error`, unless the data no longer exists. */
 export interface Resource<Data> {
   data: Data | undefined
   error: ApiError | null
@@ -78,7 +78,7 @@ export function useLoad<Data>(
       } catch (cause) {
         if (signal.aborted) return
         const error = cause as ApiError
-        setState((old) => ({ ...(old.key === key ? old : empty), error }))
+        setState((old) => ({ ...(old.key === key && error.status !== 404 ? old : empty), error }))
         if (error.status === 0 || error.status >= 500) delayMs = Math.min(everyMs ?? RETRY_MS, RETRY_MS)
       }
       if (delayMs === null) return

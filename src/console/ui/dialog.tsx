@@ -27,8 +27,10 @@ export function Dialog({ title, wide, onClose, children }: DialogProps): VNode {
     dialog.showModal()
     return () => dialog.close()
   }, [])
+  // A file input's `cancel` event bubbles.
+  const cancel = (event: Event) => event.target === element.current && onClose()
   return (
-    <dialog ref={element} class={wide ? 'large' : undefined} aria-labelledby={id} onCancel={onClose}>
+    <dialog ref={element} class={wide ? 'large' : undefined} aria-labelledby={id} onCancel={cancel}>
       <h2 id={id}>{title}</h2>
       <div class="stack">{children}</div>
       <div class="dialog-close">

@@ -2,6 +2,7 @@ import { type ComponentChildren, createContext, type VNode } from 'preact'
 import { useContext, useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { findStray, findStrayInFilter, findStrayInPattern } from '../../domain/stray-characters.ts'
 import { ApiError } from '../api/index.ts'
+import { withLabel } from '../wording.ts'
 import { Icon } from './icon.tsx'
 import { Notice } from './states.tsx'
 import { Text, visible } from './text.tsx'
@@ -50,7 +51,8 @@ function useField<Value>(props: FieldProps<Value>) {
     if (props.errors !== undefined) form?.patterns.set(id, props.errors)
     return () => void form?.patterns.delete(id)
   })
-  const error = props.error ?? form?.byField.get(id) ?? null
+  const claimed = form?.byField.get(id)?.replaceAll(/.+/g, (line) => withLabel(line, props.label))
+  const error = props.error ?? claimed ?? null
   const described = [error !== null && `${id}-error`, props.hint && `${id}-hint`].filter(Boolean).join(' ')
   const attributes = { id, 'aria-invalid': error !== null || undefined, 'aria-describedby': described || undefined }
   const onChange = (value: Value) => {
@@ -70,7 +72,7 @@ export function FieldError({ id, error }: { id: string; error: string | null }):
 }
 
 interface InputProps extends FieldProps<string> {
-  type?: 'text' | 'password' | 'number' | 'date' | 'datetime-local'
+  type?: 'text' | 'password' | 'number' | 'date' | 'time'
   placeholder?: string
   required?: boolean
   mono?: boolean
@@ -110,7 +112,11 @@ function Field(props: {
 
 export function TextField(props: InputProps): VNode {
   const { value, type = 'text', placeholder, required, disabled, min, max, rows, suggestions } = props
-  const { id, error, attributes, onChange } = useField(props)
+  // The value of a half-typed date or time is empty, and causes no input event.
+  const [isIncomplete, setIncomplete] = useState(false)
+  const check = (event: Event) => setIncomplete((event.target as HTMLInputElement).validity.badInput)
+  const incomplete = isIncomplete && value === '' ? `Complete this ${type}, or clear it.` : null
+  const { id, error, attributes, onChange } = useField({ ...props, error: incomplete ?? props.error })
   const [confirmed, setConfirmed] = useState<string | null>(null)
   const warning = warningOf(props)
   useLayoutEffect(() => {
@@ -129,9 +135,11 @@ export function TextField(props: InputProps): VNode {
     spellcheck: false,
     autocomplete: type === 'password' ? 'new-password' : 'off',
     autocapitalize: 'off',
+    onKeyUp: check,
+    onBlur: check,
     onInput: (event: Event) => onChange((event.target as HTMLInputElement).value),
   } as const
-  const step = type === 'datetime-local' ? 1 : undefined
+  const step = type === 'time' ? 1 : undefined
   const kind = { type, min, max, step, list: suggestions && `${id}-list` } as object
   return (
     <Field id={id} error={error} of={props}>
@@ -304,8 +312,14 @@ export function Form({ onSubmit, error = null, footer, children }: FormProps): V
     if (byField.has(id)) setByField(new Map([...byField].filter(([each]) => each !== id)))
   }
   const general = byField.get(NO_FIELD)
+  const form = useRef<HTMLFormElement>(null)
+  // In a tall form, the error would be below the window. An error of a field gets the focus instead.
+  useLayoutEffect(() => {
+    if (general !== undefined && byField.size === 1)
+      form.current!.lastElementChild!.scrollIntoView({ block: 'nearest' })
+  }, [general])
   return (
-    <form class="stack" aria-busy={isBusy} onSubmit={submit}>
+    <form ref={form} class="stack" aria-busy={isBusy} onSubmit={submit}>
       <FormContext.Provider value={{ patterns, byField, dismiss }}>{children}</FormContext.Provider>
       {general !== undefined && (
         <Notice tone="bad">

@@ -1,5 +1,6 @@
 export * from './button.tsx'
 export * from './dialog.tsx'
+export * from './draft.tsx'
 export * from './form.tsx'
 export * from './icon.tsx'
 export * from './layout.tsx'

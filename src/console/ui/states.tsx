@@ -68,7 +68,7 @@ export function Loaded<Data>({ resource, children }: LoadedProps<Data>): VNode {
       </Button>
     )
     return (
-      <Notice tone="bad" title="Could not load this." action={retry}>
+      <Notice tone="bad" title={error.status === 404 ? 'Not found.' : 'Could not load this.'} action={retry}>
         {reason}
       </Notice>
     )

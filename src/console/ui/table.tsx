@@ -1,5 +1,5 @@
 import type { ComponentChildren, VNode } from 'preact'
-import { useState } from 'preact/hooks'
+import { useEffect, useRef, useState } from 'preact/hooks'
 import { setQuery, useRoute } from '../router.ts'
 import { Button } from './button.tsx'
 import { Icon } from './icon.tsx'
@@ -85,12 +85,23 @@ export function Scrollable(props: { label: string; class?: string; children: Com
 
 /**
  * Pages through a list by cursor. The cursor is the query parameter `after`, which the screen passes to the API, and
- * clears when a filter changes.
+ * clears when a filter changes. If the last page loses all its `rows`, the previous page is shown.
  */
-export function Pager(props: { next: string | null; param?: string; children?: ComponentChildren }): VNode | null {
-  const { next, param = 'after', children } = props
+export function Pager(props: {
+  rows: readonly unknown[]
+  next: string | null
+  param?: string
+  children?: ComponentChildren
+}): VNode | null {
+  const { rows, next, param = 'after', children } = props
   const after = useRoute().query[param]
   const [previous, setPrevious] = useState<ReadonlyMap<string, string | undefined>>(new Map())
+  const back = () => setQuery({ [param]: previous.get(after!) })
+  const hadRows = useRef(false)
+  useEffect(() => {
+    if (hadRows.current && rows.length === 0 && next === null && after !== undefined) back()
+    hadRows.current = rows.length > 0
+  }, [rows.length])
   if (after === undefined && next === null && !children) return null
   const forward = () => {
     setPrevious(new Map(previous).set(next!, after))
@@ -101,7 +112,7 @@ export function Pager(props: { next: string | null; param?: string; children?: C
       <span class="muted">{children}</span>
       {(after !== undefined || next !== null) && (
         <div class="row">
-          <Button small disabled={after === undefined} onClick={() => setQuery({ [param]: previous.get(after!) })}>
+          <Button small disabled={after === undefined} onClick={back}>
             {after === undefined || previous.has(after) ? 'Previous' : 'First page'}
           </Button>
           <Button small disabled={next === null} onClick={forward}>

@@ -50,7 +50,11 @@ export class BackupExport {
     const encoder = new RecordEncoder(format)
     const isCivil = meta.state.isOpen('civil-time')
     const convert = toBackupRecord(format, clock, isCivil)
-    const add = (stored: BackupRecord) => encoder.add(convert(stored))
+    let hasTenantData = false
+    const add = (stored: BackupRecord) => {
+      hasTenantData ||= format.tenantOf(stored) === scope.tenant
+      return encoder.add(convert(stored))
+    }
     // One storage read can add many records. To leave space for them, the page is full at half of its maximum count.
     const isFull = () => encoder.bytes >= BLOCK_BYTES || encoder.count >= BLOCK_RECORDS_MAX / 2
     let stage = given === null ? this.#stageFrom(0) : format.stages.find(({ name }) => name === given.stage)
@@ -58,6 +62,11 @@ export class BackupExport {
     for (let reads = 0; stage !== undefined && reads < READS_MAX && !isFull(); reads++) {
       position = await stage.export!.read({ parts, scope, position, isCivil, add, isFull }, parts.features)
       if (position === null) stage = this.#stageFrom(format.stages.indexOf(stage) + 1)
+    }
+    // Only a cluster-wide token can name the wrong tenant.
+    if (scope.tenant !== null && scope.withSecrets && given === null && stage === undefined && !hasTenantData) {
+      const cause = 'nothing is stored for it. Check the name, which is case-sensitive'
+      throw new BrokerError('NOT_FOUND', `Cannot back up tenant "${scope.tenant}": ${cause}`)
     }
     const next = stage === undefined ? null : encodeCursor(format, { cluster, stage: stage.name, position })
     return { block: encoder.finish(), next, origin: { id: cluster, foundedMs, timeMs } }

@@ -1,3 +1,4 @@
+import { isIP } from 'node:net'
 import type { Static } from '@sinclair/typebox'
 import type { Output } from '../../api/schema.ts'
 import type { BanList } from '../../auth/bans/ban-list.ts'
@@ -34,6 +35,9 @@ export interface BanQuery {
   after?: string | undefined
   limit: number
 }
+
+/** A client whose bans are looked up. */
+export type BannedClient = Partial<Record<Exclude<BanKind, 'certificate'>, string>>
 
 export type BanTerms = Output<typeof TERMS>
 
@@ -91,10 +95,24 @@ export class BanAdmin {
     return { bans: bans.map((ban) => this.#infoOf(ban)), next: next?.name ?? null }
   }
 
+  /** Returns the bans of one list that apply to a client id, a user or an IP address. */
+  matching(tenant: string | null, { client, user, address = '' }: BannedClient): BanInfo[] {
+    const host = address.replace(/^::ffff:(?=\d+\.)|%.*/i, '')
+    const lengths = isIP(host) === 0 ? 0 : isIP(host) === 4 ? 33 : 129
+    const ranges = Array.from({ length: lengths }, (_, length) => `${host}/${length}`)
+    const names = [client && banName('client', client), user && banName('user', user)].filter((name) => !!name)
+    const keys = [
+      ...names.map((name) => ({ table: 'bans', tenant: tenant ?? '', name: name! }) as const),
+      ...ranges.map((value) => banKey({ tenant, kind: 'address', value })),
+    ]
+    const bans = this.#records.getMany(keys).flatMap((record) => (record === null ? [] : decodeBan(record)))
+    return bans.filter((ban) => !isExpired(ban, this.#clock.now())).map((ban) => this.#infoOf(ban))
+  }
+
   /** Creates a ban, or replaces the reason and expiry of an existing one. */
   async set(
     target: BanTarget,
-    { reason = '', seconds = null }: BanTerms,
+    { reason = '', seconds = null, replace = true }: BanTerms,
     by: BanSetter = 'operator',
   ): Promise<BanInfo> {
     const createdMs = Math.floor(this.#clock.now())
@@ -108,7 +126,7 @@ export class BanAdmin {
     })
     await this.#records.sync()
     const expired = this.#bans.expired(write.tenant).filter(({ name }) => name !== write.name)
-    if ((await this.#write(write, by, expired.slice(0, PRUNED_MAX))).isOverLimit) {
+    if ((await this.#write(write, by, expired.slice(0, PRUNED_MAX), replace)).isOverLimit) {
       const limit = `${this.#limitOf(write.tenant, by)} bans${by === 'tenant' ? ' (bansMax)' : ''}`
       const message = `Cannot add the ban: ${ownerOf(target)} already has ${limit}; delete some, or ban a range`
       throw new BrokerError('QUOTA_EXCEEDED', message)
@@ -135,20 +153,24 @@ export class BanAdmin {
     write: RecordWrite,
     by: BanSetter,
     pruned: readonly RecordWrite[] = [],
+    mayReplace = true,
   ): ReturnType<RecordStore['write']> {
     const records = this.#records
     const options = {
       onConflict: 'skip',
       ...(write.value !== null && { countMax: this.#limitOf(write.tenant, by) }),
     } as const
-    if (by === 'operator') return records.write([write, ...pruned], options)
+    if (by === 'operator' && mayReplace) return records.write([write, ...pruned], options)
     const failure = `Cannot ${write.value === null ? 'delete' : 'replace'} the ban`
     const contended = () => new BrokerError('CONFLICT', `${failure}: too many concurrent changes; try again`)
     return compareAndSet(TRIES_MAX, contended, async () => {
       const record = records.get(write)
       const ban = record && decodeBan(record)
-      if (ban?.setBy === 'operator' && !isExpired(ban, this.#clock.now()))
-        throw new BrokerError('NOT_AUTHORIZED', `${failure}: the operator set it, so it needs a cluster-wide token`)
+      if (ban !== null && !isExpired(ban, this.#clock.now())) {
+        if (by === 'tenant' && ban.setBy === 'operator')
+          throw new BrokerError('NOT_AUTHORIZED', `${failure}: the operator set it, so it needs a cluster-wide token`)
+        if (!mayReplace) throw alreadyBanned(ban)
+      }
       const result = await records.write([{ ...write, expected: record?.version ?? 0 }, ...pruned], options)
       if (!result.conflicts.includes(0)) return result
       await records.sync()
@@ -164,6 +186,12 @@ export class BanAdmin {
   #infoOf(ban: Ban): BanInfo {
     return withWarnings(ban, ban.kind === 'address' ? this.#networkWarnings([ban.value]) : banWarnings(ban))
   }
+}
+
+function alreadyBanned({ kind, value, reason, expiresMs }: Ban): BrokerError {
+  const end = expiresMs === null ? 'permanently' : `until ${new Date(expiresMs).toISOString()}`
+  const why = reason && ` (${reason})`
+  return new BrokerError('CONFLICT', `The ${kind} ${JSON.stringify(value)} is already banned ${end}${why}`)
 }
 
 function ownerOf({ tenant }: BanTarget): string {

@@ -1,7 +1,7 @@
 import { route, type Scope } from '../../api/define-route.ts'
 import { RECORD_PAGE } from '../../api/paging.ts'
 import type { ApiCaller } from '../../api/routes.ts'
-import { refine } from '../../api/schema.ts'
+import { list, object, refine, TEXT } from '../../api/schema.ts'
 import type { BanKind, BanSetter, BanTarget } from '../../auth/bans/records.ts'
 import { RECORD_LIMITS } from '../../kv/records/index.ts'
 import { PAGE_DEFAULT } from '../../mqtt/paging.ts'
@@ -25,6 +25,14 @@ export function banRoutes(admin: BanAdmin) {
         result: BANS,
         handle: ({ params: { tenant = null }, query: { kind, after, limit = PAGE_DEFAULT } }) =>
           admin.list({ tenant, kind, after, limit }),
+      }),
+      route(`GET ${prefix}/matching-bans`, {
+        role: 'read',
+        tag: 'bans',
+        summary: `List the bans that apply ${scope} to a client id, a user or an IP address.`,
+        query: { client: TEXT, user: TEXT, address: TEXT },
+        result: object({ bans: list(BAN) }),
+        handle: ({ params: { tenant = null }, query }) => ({ bans: admin.matching(tenant, query) }),
       }),
       route(`PUT ${prefix}/bans/{kind}/{value}`, {
         role: 'operate',

@@ -34,6 +34,7 @@ export const TERMS = object(
       minimum: 1,
       maximum: BAN_LIMITS.secondsMax,
     }),
+    replace: field('boolean', 'With false, the request fails with 409 if this ban exists. By default, it is replaced.'),
   }),
 )
 

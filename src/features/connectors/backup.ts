@@ -233,8 +233,12 @@ async function readStored(parts: RestoreParts, key: string): Promise<StoredConne
 /** Names the options in which two definitions differ. It shows no value, because any of them may hold a secret. */
 function describeDifference(stored: ConnectorDefinition, given: ConnectorDefinition, isMasked: boolean): string {
   if (stored.type !== given.type) return 'it differs in type'
-  const [ours, theirs] = [stored, given].map((each) =>
-    isMasked ? redactDefinition(each) : ({ ...each } as Record<string, unknown>),
+  // A masked backup may lack the names of its headers too.
+  const hideName = (_: string, value: unknown) =>
+    typeof value === 'string' && value.endsWith(`: ${MASK}`) ? MASK : value
+  const [ours, theirs] = [stored, given].map(
+    (each): Record<string, unknown> =>
+      isMasked ? JSON.parse(JSON.stringify(redactDefinition(each), hideName)) : { ...each },
   )
   const keys = Object.keys(stored).filter((key) => !isDeepStrictEqual(ours![key], theirs![key]))
   return keys.length > 0

@@ -67,8 +67,8 @@ export class ConnectorAdmin {
     return withWarnings(await this.#detail(view), warningsOf(definition, view))
   }
 
-  async update(request: ConnectorRequest, definition: unknown): Promise<ConnectorUpdated> {
-    const view = await this.#parts.control.update(request.tenant, request.name, definition)
+  async update(request: ConnectorRequest, definition: unknown, version?: number): Promise<ConnectorUpdated> {
+    const view = await this.#parts.control.update(request.tenant, request.name, definition, version)
     this.#log(request, 'Connector updated', { version: view.version })
     return { ...(await this.#detail(view)), warnings: [...view.warnings, ...warningsOf(definition, view)] }
   }

@@ -1,7 +1,7 @@
 import { Type } from '@sinclair/typebox'
 import { route } from '../../api/define-route.ts'
 import type { ApiRequest } from '../../api/routes.ts'
-import { object } from '../../api/schema.ts'
+import { IF_VERSION, object } from '../../api/schema.ts'
 import type { TenantId } from '../../domain/ids.ts'
 import type { DeadLetterAdmin } from '../dead-letters/admin.ts'
 import { deadLetterRoutes } from '../dead-letters/routes.ts'
@@ -58,9 +58,9 @@ export function connectorRoutes(admin: ConnectorAdmin, deadLetters: DeadLetterAd
       tag: 'connectors',
       summary:
         "Replace a connector's definition and keep its backlog. A secret that is omitted or masked keeps its value.",
-      body: object({ definition: DEFINITION }),
+      body: object({ definition: DEFINITION, version: Type.Optional(IF_VERSION) }),
       result: UPDATED,
-      handle: (request) => admin.update(targetOf(request), request.body.definition),
+      handle: (request) => admin.update(targetOf(request), request.body.definition, request.body.version),
     }),
     route('DELETE /tenants/{tenant}/connectors/{name}', {
       role: 'admin',

@@ -50,7 +50,7 @@ export class DeadLetterAdmin {
     page: { after: number; limit: number },
     payload: boolean,
   ): Promise<Output<typeof DEAD_LETTERS>> {
-    const { entries, more, total } = await this.#deadLetters.list(key, page)
+    const { entries, more, total, purgeMark } = await this.#deadLetters.list(key, page)
     const deadLetters = entries.map(({ sequence, failure, message, qos, retain }): DeadLetterView => {
       const { attempts, reason, client, failedAtMs, extension: { cause, detail } = {} } = failure
       const error = payload && detail ? `${cause}: ${detail}` : cause
@@ -58,7 +58,7 @@ export class DeadLetterAdmin {
       const shown = showMessage({ ...message, qos, retain }, this.#clock, payload)
       return { sequence, attempts, reason, client, time, ...(error && { error }), message: shown }
     })
-    return { deadLetters, total, next: more ? String(entries.at(-1)!.sequence) : null }
+    return { deadLetters, total, purgeMark, next: more ? String(entries.at(-1)!.sequence) : null }
   }
 
   async retry(source: DeadLetterSource, sequence: number | null): Promise<{ retried: number; warnings: string[] }> {
@@ -82,6 +82,12 @@ export class DeadLetterAdmin {
       error !== undefined && `Some dead letters were kept, because their retry failed: ${errorMessage(error)}`,
     ]
     return { retried: messages, warnings: warnings.filter((each) => typeof each === 'string') }
+  }
+
+  /** @param mark keeps the dead letters that have arrived since this purge mark */
+  async purge(source: DeadLetterSource, mark: string | undefined): Promise<{ deleted: number }> {
+    if (mark === undefined) return await this.delete(source, null)
+    return { deleted: (await this.#deadLetters.purge(source.key, mark)).messages }
   }
 
   async delete(source: DeadLetterSource, sequence: number | null): Promise<{ deleted: number }> {

@@ -5,6 +5,7 @@ import type { ApiRoute } from '../../api/routes.ts'
 import { field } from '../../api/schema.ts'
 import type { TenantId } from '../../domain/ids.ts'
 import { parseSequence, sequencePageOf } from '../queues/routes.ts'
+import { UP_TO } from '../queues/schemas.ts'
 import type { DeadLetterAdmin, DeadLetterSource } from './admin.ts'
 import { DEAD_LETTERS, DELETED, RETRIED } from './schemas.ts'
 
@@ -65,8 +66,9 @@ function routesAt(path: AnyPath, { tag, what, admin, clusterWide, find }: DeadLe
     route(`POST ${path}/purge`, {
       ...editing,
       summary: 'Delete all dead letters.',
+      query: { upTo: UP_TO },
       result: DELETED,
-      handle: async ({ params }) => admin.delete(await find(params), null),
+      handle: async ({ params, query }) => admin.purge(await find(params), query.upTo),
     }),
     route(`DELETE ${path}/{sequence}`, {
       ...editing,

@@ -3,6 +3,7 @@ import { MESSAGE_OUTPUT } from '../../api/message-schemas.ts'
 import { NEXT } from '../../api/paging.ts'
 import { choice, field, list, object, optional } from '../../api/schema.ts'
 import { FAILURE_REASONS } from '../../inbox/index.ts'
+import { PURGE_MARK } from '../queues/schemas.ts'
 
 export const DEAD_LETTERS = object({
   deadLetters: list(
@@ -22,6 +23,7 @@ export const DEAD_LETTERS = object({
     }),
   ),
   total: field('integer', 'The number of dead letters on all pages.'),
+  purgeMark: PURGE_MARK,
   next: NEXT,
 })
 

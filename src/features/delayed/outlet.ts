@@ -76,11 +76,11 @@ export function delayedOutlet(parts: OutletParts): DelayedOutlet {
       await addDeadLetter(deadLetters, { ...due, message }, 'unpublishable', errorMessage(error))
       return true
     },
-    report: ({ tenant, message: { publisher, topic, qos } }, dropped) => {
+    report: ({ tenant, sender, message: { publisher, topic, qos } }, dropped) => {
       // The router has already reported a message that exceeds a quota, or that a rule refused.
       if (dropped === null || dropped === 'quota' || dropped === 'rule-refused') return
       if (dropped === 'undeliverable') return events.drop(dropped, tenant, publisher, topic, qos)
-      router.reportDenied(tenant, publisher, { topic, qos })
+      router.reportDenied(tenant, publisher, sender?.user ?? '', { topic, qos })
     },
   }
 }

@@ -22,8 +22,10 @@ interface Running {
   tenant: TenantId
   info: TraceDefinition
   trace: Trace
-  /** Stops recording and cancels the trace's timers. */
-  stop(): void
+  /** Stops recording, and schedules the removal. */
+  finish(): void
+  /** Stops recording, cancels the timers and frees the trace's share. */
+  release(): void
 }
 
 /** One node's response to a request for the events that it has recorded for a trace. */
@@ -79,17 +81,19 @@ export class LocalTraces {
     const trace = new Trace(owner, { client, topic, address }, { clients, beganMs: clock.now(), charge })
     const report = (event: BrokerEvent) => trace.report({ ...event, timeMs: clock.now() })
     const unlisten = events.add({ name: trace.name, types: trace.types, report })
-    let cancel = clock.after(leftMs, () => {
+    const finish = () => {
       unlisten()
+      cancel()
       cancel = clock.after(KEPT_MS, () => this.#remove(owner, id))
-    })
-    const stop = () => {
+    }
+    let cancel = clock.after(leftMs, finish)
+    const release = () => {
       unlisten()
       cancel()
       share.release()
       charge?.release()
     }
-    this.#running.set(id, { tenant: owner, info, trace, stop })
+    this.#running.set(id, { tenant: owner, info, trace, finish, release })
     return true
   }
 
@@ -98,6 +102,17 @@ export class LocalTraces {
     const running = this.#running.get(id)
     if (running === undefined || running.tenant !== tenant) return { info: null, events: [], lost: 0 }
     return { info: running.info, ...running.trace.read(after, limit) }
+  }
+
+  /** Makes a trace end now. Returns false if this node does not have it. */
+  stop(tenant: string, id: string): boolean {
+    const running = this.#running.get(id)
+    if (running === undefined || running.tenant !== tenant) return false
+    const nowMs = this.#options.clock.now()
+    if (Date.parse(running.info.until) <= nowMs) return true
+    running.info = { ...running.info, until: new Date(nowMs).toISOString() }
+    running.finish()
+    return true
   }
 
   end(tenant: string, id: string): boolean {
@@ -114,7 +129,7 @@ export class LocalTraces {
   #remove(tenant: string, id: string): boolean {
     const running = this.#running.get(id)
     if (running === undefined || running.tenant !== tenant) return false
-    running.stop()
+    running.release()
     return this.#running.delete(id)
   }
 }

@@ -89,6 +89,13 @@ export function diagnosticRoutes(parts: { explain: Explain; traces: Traces; top:
       result: TRACE_STREAM,
       stream: ({ params }, sink) => streamTrace(traces, params.tenant, params.id, sink, clock),
     }),
+    route('POST /tenants/{tenant}/traces/{id}/stop', {
+      role: 'operate',
+      tag,
+      summary: 'Stop a trace early. Its events stay readable for five minutes, as after its end.',
+      result: TRACE_ENDED,
+      handle: ({ params }) => traces.end(params.tenant, params.id, true),
+    }),
     route('DELETE /tenants/{tenant}/traces/{id}', {
       role: 'operate',
       tag,

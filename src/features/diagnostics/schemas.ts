@@ -15,7 +15,10 @@ const DEFINITION = {
 }
 const LOST = field('integer', 'Number of events that were evicted before they were read.')
 
-export const TRACES = object({ traces: list(object(DEFINITION)), silent: SILENT })
+export const TRACES = object({
+  traces: list(object({ ...DEFINITION, recording: field('boolean', 'false once `until` has passed.') })),
+  silent: SILENT,
+})
 export const TRACE_STARTED = object({ ...DEFINITION, silent: SILENT })
 export const TRACE_ENDED = object({ id: TEXT, silent: SILENT })
 export const TRACE_PAGE = object({

@@ -96,7 +96,8 @@ export class Traces {
     const { answers, silent } = await this.#options.nodes.all((stub) => stub.listTraces({ tenant }))
     const traces = new Map(answers.flatMap(({ answer }) => answer.traces.map((info) => [info.id, info])))
     const sorted = [...traces.values()].sort((a, b) => (a.until < b.until ? -1 : 1))
-    return { traces: sorted, silent }
+    const nowMs = this.#options.clock.now()
+    return { traces: sorted.map((info) => ({ ...info, recording: Date.parse(info.until) > nowMs })), silent }
   }
 
   /** Returns a page of a trace's events from all nodes, ordered by time. */
@@ -141,12 +142,13 @@ export class Traces {
     return { ...info, events, lost, next, silent }
   }
 
-  async end(tenant: TenantId, id: string): Promise<TraceEnd> {
-    this.#watched.get(tenant)?.get(id)?.()
+  /** @param keepsEvents only stops the recording, so that the events stay readable for a while */
+  async end(tenant: TenantId, id: string, keepsEvents = false): Promise<TraceEnd> {
+    if (!keepsEvents) this.#watched.get(tenant)?.get(id)?.()
     const { nodes, clock } = this.#options
-    return await untilKnown(clock, `delete trace "${id}"`, async (_, deadlineMs) => {
+    return await untilKnown(clock, `${keepsEvents ? 'stop' : 'delete'} trace "${id}"`, async (_, deadlineMs) => {
       const options = { deadlineMs, conclusive: true }
-      const { answers, silent } = await nodes.all((stub) => stub.endTrace({ tenant, id }), options)
+      const { answers, silent } = await nodes.all((stub) => stub.endTrace({ tenant, id, keepsEvents }), options)
       if (answers.some(({ answer }) => answer.ended)) return { id, silent }
       if (silent.length > 0) return new NoResponse(silent)
       throw noTrace(id)

@@ -14,6 +14,7 @@ export function startInbox({ config, cluster, dataPlane, plugins, clock }: NodeP
   const editor = new StoredSubscriptions({
     ...dataPlane.parts,
     clock,
+    auth: plugins.auth,
     settings: plugins.settings,
     quotas: table.quotas,
     memory: table.memory,

@@ -145,8 +145,13 @@ export class ApiPublisher {
 
   async #publish(tenant: TenantId, given: PublishedMessage, withdrawEarlyMs: number): Promise<PublishResponse> {
     const message = setWithdrawal(this.accept(tenant, given), withdrawEarlyMs)
-    const matched = await this.#parts.router.publish('api', tenant, message)
-    return matched === 0 ? NO_SUBSCRIBERS : SUCCESS
+    let note: string | null = null
+    const diverted = (text: string): void => {
+      note = text
+    }
+    const matched = await this.#parts.router.publish('api', tenant, message, { diverted })
+    const reasonCode = matched === 0 ? REASON.NO_MATCHING_SUBSCRIBERS : REASON.SUCCESS
+    return { reasonCode, reason: reasonName(reasonCode), note }
   }
 
   /**
@@ -258,10 +263,4 @@ class PublishRejected extends BrokerError {
   override get reasonCode(): number {
     return this.#reasonCode
   }
-}
-
-const SUCCESS: PublishResponse = { reasonCode: REASON.SUCCESS, reason: reasonName(REASON.SUCCESS) }
-const NO_SUBSCRIBERS: PublishResponse = {
-  reasonCode: REASON.NO_MATCHING_SUBSCRIBERS,
-  reason: reasonName(REASON.NO_MATCHING_SUBSCRIBERS),
 }

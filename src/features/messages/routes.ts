@@ -13,6 +13,7 @@ const PUBLISHED = {
   reasonCode: field('integer', 'The PUBACK reason code: 0, or 16 if no subscriber matched.'),
   reason: field('string'),
 }
+const NOTE = field('string', 'What the rules did with the message. Absent if it stayed on its topic.')
 const FAILURE = {
   error: field('string', 'Why the message was not published. Absent on success.'),
   code: field('string'),
@@ -33,8 +34,11 @@ export function publishRoutes(
       concurrent: true,
       body: MESSAGE,
       bodyBytesMax,
-      result: object(PUBLISHED),
-      handle: (request) => publisher.publish(request.params.tenant, request.body, !request.holder.isOperator),
+      result: object({ ...PUBLISHED, note: Type.Optional(NOTE) }),
+      handle: async ({ params, body, holder }) => {
+        const { reasonCode, reason, note } = await publisher.publish(params.tenant, body, !holder.isOperator)
+        return { reasonCode, reason, ...(note && { note }) }
+      },
     }),
     route('POST /tenants/{tenant}/publish/batch', {
       role: 'publish',

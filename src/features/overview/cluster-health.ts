@@ -9,7 +9,7 @@ export type ClusterHealth = Pick<Static<typeof OVERVIEW>, 'level' | 'sentence' |
 export interface NodeCondition
   extends Pick<
     Output<typeof OVERVIEW>['nodes'][number],
-    'id' | 'name' | 'stopped' | 'draining' | 'decommissioning' | 'health' | 'unreachable'
+    'id' | 'name' | 'stopped' | 'draining' | 'decommissioning' | 'health' | 'unreachable' | 'connections'
   > {
   /** Why the node is demoted, if it is. */
   slow?: { cause: string; message: string } | null
@@ -67,6 +67,12 @@ export function clusterHealth(
   }
   const all = nodes.length === 1 ? 'The node is up' : `All ${nodes.length} nodes are up`
   if (leaving.length > 0) return summary('degraded', `${all}, but ${subjectOf(leaving)} being decommissioned`)
+  const serving = draining.filter(({ connections }) => connections !== 0)
+  if (serving.length > 0) {
+    const left = serving.reduce((sum, { connections }) => sum + (connections ?? 0), 0)
+    const clients = `${left} ${left === 1 ? 'client remains' : 'clients remain'}`
+    return summary('degraded', `${all}, but ${subjectOf(serving)} being drained: ${clients}`)
+  }
   if (draining.length > 0) return summary('degraded', `${all}, but ${subjectOf(draining)} drained`)
   return summary('healthy', lost > 0 ? all : `${all} and all data is available`)
 }

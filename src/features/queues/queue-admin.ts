@@ -11,7 +11,9 @@ import {
   type Inbox,
   type InboxKey,
   isSessionName,
+  markedIn,
   partitionInbox,
+  purgeMarkOf,
   type QueueClient,
   type QueueKind,
   type QueueReport,
@@ -78,7 +80,7 @@ export class QueueAdmin {
     return { ...found, ...problemViews(found, this.#parts.names, this.#parts.clock) }
   }
 
-  async show(name: QueueName): Promise<QueueDetails> {
+  async show(name: QueueName): Promise<QueueDetails & { purgeMark: string }> {
     const { mqtt, names, clock } = this.#parts
     const report = await this.#report(name)
     if (report === null) {
@@ -89,10 +91,10 @@ export class QueueAdmin {
       return await untilKnown(clock, `find queue ${quote(name.queue)}`, async (deadlineMs) => {
         const { groups, silent } = await this.#unstored(name.tenant, name.queue, { deadlineMs, conclusive: true })
         if (groups.length === 0 && silent.length === 0) throw notFound(name)
-        return groups[0] ?? new NoResponse(silent)
+        return groups[0] === undefined ? new NoResponse(silent) : { ...groups[0], purgeMark: '' }
       })
     }
-    const view = storedView(report, names, this.#parts.clock)
+    const view = { ...storedView(report, names, clock), purgeMark: purgeMarkOf(report.partitions) }
     if (view.kind === 'group' || view.consumers === 0) return view
     const unacknowledged = (await mqtt.find(name.tenant, name.queue)).result?.session.inFlight ?? null
     return { ...view, unacknowledged, members: view.members.map((member) => ({ ...member, unacknowledged })) }
@@ -128,9 +130,13 @@ export class QueueAdmin {
     )
   }
 
-  async purge(name: QueueName): Promise<{ purged: number }> {
+  /** @param mark keeps the messages that have arrived since this purge mark */
+  async purge(name: QueueName, mark?: string): Promise<{ purged: number }> {
     let purged = 0
-    for (const queue of await this.#partitions(name)) purged += await this.#parts.inbox.queues.discard(queue, null)
+    for (const queue of await this.#partitions(name)) {
+      const marked = mark === undefined ? undefined : markedIn(mark, queue)
+      if (marked !== null) purged += await this.#parts.inbox.queues.discard(queue, null, marked?.appended)
+    }
     return { purged }
   }
 

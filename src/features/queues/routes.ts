@@ -7,7 +7,7 @@ import { invalidParameter } from '../../api/validation.ts'
 import { QUEUE_KINDS, QUEUE_SORTS } from '../../inbox/index.ts'
 import { QUEUED_MESSAGES } from '../clients/schemas.ts'
 import type { QueueAdmin } from './queue-admin.ts'
-import { PROBLEMS, QUEUE, QUEUE_DETAILS } from './schemas.ts'
+import { PROBLEMS, QUEUE, SHOWN_QUEUE, UP_TO } from './schemas.ts'
 
 const LIST_DEFAULT = 50
 const LIST_MAX = 500
@@ -63,7 +63,7 @@ export function queueRoutes(queues: QueueAdmin) {
       summary: "Show a queue, with each member's unacknowledged messages.",
       params: NAME,
       query: KIND,
-      result: QUEUE_DETAILS,
+      result: SHOWN_QUEUE,
       handle: ({ params, query }) => queues.show({ ...params, kind: query.kind }),
     }),
     route('GET /tenants/{tenant}/queues/{queue}/messages', {
@@ -93,9 +93,9 @@ export function queueRoutes(queues: QueueAdmin) {
       summary:
         'Delete all messages of a queue, and keep its subscriptions. Consumers that may hold some are disconnected.',
       params: NAME,
-      query: KIND,
+      query: { ...KIND, upTo: UP_TO },
       result: object({ purged: field('integer', 'The number of deleted messages.') }),
-      handle: ({ params, query }) => queues.purge({ ...params, kind: query.kind }),
+      handle: ({ params, query }) => queues.purge({ ...params, kind: query.kind }, query.upTo),
     }),
   ]
 }

@@ -1,6 +1,7 @@
 /** Response schemas of the queue routes. */
+import { Type } from '@sinclair/typebox'
 import { choice, field, list, object, orNull } from '../../api/schema.ts'
-import { LARGEST_MAX, PROBLEMS_MAX, QUEUE_KINDS, STUCK_SECONDS } from '../../inbox/index.ts'
+import { LARGEST_MAX, PROBLEMS_MAX, PURGE_MARK_PATTERN, QUEUE_KINDS, STUCK_SECONDS } from '../../inbox/index.ts'
 
 export const QUEUE = object({
   name: field(
@@ -82,6 +83,13 @@ export const QUEUE_DETAILS = object({
   ...QUEUE.properties,
   members: list(MEMBER, 'Connected members come first, ordered by their unacknowledged messages.'),
 })
+
+export const PURGE_MARK = field('string', 'Pass it to a purge as `upTo`, to delete only what is counted here.')
+export const UP_TO = Type.String({
+  pattern: PURGE_MARK_PATTERN,
+  description: 'The `purgeMark` that was read. Messages that have arrived since then are not deleted.',
+})
+export const SHOWN_QUEUE = object({ ...QUEUE_DETAILS.properties, purgeMark: PURGE_MARK })
 
 const TENANT_QUEUE = object({ tenant: field('string'), ...QUEUE.properties })
 

@@ -4,6 +4,7 @@ import { BrokerError, invalidArgument } from '../../base/errors.ts'
 import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import { civilNow } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'
+import { checkVersion } from '../../base/version-check.ts'
 import type { TenantId } from '../../domain/ids.ts'
 import { isValidTopicName } from '../../domain/topic.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
@@ -212,10 +213,7 @@ export class RuleAdmin {
     return compareAndSet(ATTEMPTS_MAX, contended, async () => {
       const stored = await meta.read(RULES_SECTION, keyOf(tenant))
       const expected = stored?.version ?? 0
-      if (version !== undefined && version !== expected) {
-        const problem = `The rules have changed since they were read: their version is ${expected}, not ${version}`
-        throw new BrokerError('CONFLICT', `${problem}. Read them again, and repeat the change`)
-      }
+      checkVersion('the list of rules', version, expected)
       const rules = await this.#compileTime.run(tenant, () =>
         change(() => (stored === null ? [] : readableRules(stored.value))),
       )

@@ -1,5 +1,5 @@
 import { route } from '../../api/define-route.ts'
-import { field, list, object, optional } from '../../api/schema.ts'
+import { field, IF_VERSION, list, object, optional } from '../../api/schema.ts'
 import { includesRole, PAYLOAD_ROLE } from '../../rpc/access/api-roles.ts'
 import type { DeadLetterAdmin } from '../dead-letters/admin.ts'
 import type { Republisher } from '../dead-letters/republish.ts'
@@ -7,17 +7,7 @@ import { deadLetterRoutes } from '../dead-letters/routes.ts'
 import { quote } from '../messages/dto.ts'
 import type { RuleAdmin } from './admin.ts'
 import { deadLetterKey } from './dead-letters.ts'
-import {
-  IF_VERSION,
-  PLACEMENT,
-  RULE_DETAIL,
-  RULE_INPUT,
-  RULES,
-  SAMPLE,
-  SAVED,
-  TENANTS,
-  TEST_RESULT,
-} from './schemas.ts'
+import { PLACEMENT, RULE_DETAIL, RULE_INPUT, RULES, SAMPLE, SAVED, TENANTS, TEST_RESULT } from './schemas.ts'
 
 /** Fits the largest list, even if it is indented. */
 const LIST_BYTES_MAX = 256 * 1024

@@ -1,5 +1,5 @@
 import { Type } from '@sinclair/typebox'
-import { choice, field, list, nullable, object, optional, orNull, TEXT } from '../../api/schema.ts'
+import { choice, field, IF_VERSION, list, nullable, object, optional, orNull, TEXT } from '../../api/schema.ts'
 import type { OptionTable } from '../../base/options/option.ts'
 import { RULE_OPTIONS } from '../../config/schema-rules.ts'
 import type { RuleDefinition, StepOutcome } from '../../rules/contract.ts'
@@ -23,10 +23,6 @@ export const RULE_INPUT = Type.Unsafe<RuleInput>({ type: 'object', ...describe(R
 const RULE = Type.Unsafe<RuleDefinition>({ type: 'object', ...describe(RULE_OPTIONS) })
 
 const VERSION = field('integer', "The version of the tenant's list of API rules, or 0 if that is empty.")
-export const IF_VERSION = Type.Integer({
-  minimum: 0,
-  description: 'The `version` that was read. If the list has changed since then, the request fails with 409.',
-})
 
 const PROBLEM = object({ field: TEXT, position: orNull('integer'), message: TEXT })
 const LAST_PROBLEM = nullable(

@@ -25,7 +25,7 @@ const NAMES = Object.keys(COUNTERS) as (keyof Counts)[]
 const ERROR_LENGTH_MAX = 512
 
 interface Tracked {
-  /** The definition as JSON. */
+  /** The definition as JSON, without `enabled`. */
   definition: string
   counters: RuleCounters
   lastError: LastRuleError | null
@@ -40,7 +40,7 @@ function countsOf({ counters }: Tracked): Counts {
   return Object.fromEntries(NAMES.map((name) => [name, counters[COUNTERS[name]]])) as Counts
 }
 
-/** The counters and last errors of the rules in this process. A rule keeps them until its own definition changes. */
+/** The counters and last errors of the rules in this process. A rule keeps them until its own definition changes, also while it is disabled. */
 export class RuleStatistics {
   readonly #clock: Clock
   readonly #tenants = new Map<string, Map<string, Tracked>>()
@@ -55,7 +55,7 @@ export class RuleStatistics {
   attach(tenant: string, set: RuleSet): Pick<RunningRules, 'failed' | 'warned'> {
     const before = this.#tenants.get(tenant)
     const rules = set.definitions.map((rule, index): [string, Tracked] => {
-      const definition = JSON.stringify(rule)
+      const definition = JSON.stringify({ ...rule, enabled: undefined })
       const kept = before?.get(rule.name)
       if (kept?.definition !== definition)
         return [rule.name, { definition, counters: set.counters[index]!, lastError: null, lastWarning: null }]

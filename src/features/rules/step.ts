@@ -100,6 +100,7 @@ export class RulesStep implements RulesRow {
       return this.#refuse(tenant, input, context, refusalBy(blamed), blamed)
     }
     let failure = result.deadLetter
+    if (context.diverted !== undefined && message?.topic !== input.topic) context.diverted(diversionOf(result, message))
     if (result.outputs.length + result.comparisons.length === 0 && failure === null)
       return { message, outputs: NO_OUTPUTS, refusal: null, hold: null }
     const outputs: Output[] = []
@@ -274,6 +275,13 @@ function countMoved(counters: RuleSet['counters'], ruleIndexes: readonly number[
     counters[index]!.matched++
     counters[index]!.modified++
   }
+}
+
+function diversionOf({ rule, deadLetter }: RuleResult, message: Message | null): string {
+  if (message !== null) return `The rules moved the message to "${message.topic}".`
+  return deadLetter === null
+    ? `Rule "${rule}" dropped the message.`
+    : `Rule "${rule}" failed, so the message is a dead letter.`
 }
 
 function refusalBy({ rule, redacted }: RuleFailure): string {

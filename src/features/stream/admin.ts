@@ -99,11 +99,18 @@ export class StreamAdmin {
   }
 
   /** Changes the given fields. `expiring` estimates what the new retention deletes beyond the old one. */
-  async update(target: StreamName, changes: Changes, dryRun: boolean): Promise<Output<typeof UPDATED>> {
+  async update(
+    target: StreamName,
+    { version, ...changes }: Changes & { version?: number },
+    dryRun: boolean,
+  ): Promise<Output<typeof UPDATED>> {
     const old = await this.find(target)
     const definition = parseStreamDefinition(old.tenant, old.name, changes, old)
     const expiring = await this.#expiring(old, definition)
-    const stream = dryRun ? { ...old, ...definition } : await this.#parts.streams.catalog.update(definition)
+    const { tenant, name } = old
+    const stream = dryRun
+      ? { ...old, ...definition }
+      : await this.#parts.streams.catalog.update({ tenant, name, ...changes }, version)
     return { ...this.#view(stream, await this.#status(stream)), expiring }
   }
 
@@ -143,11 +150,12 @@ export class StreamAdmin {
   }
 
   #view(stream: Stream, status: readonly PartitionStatus[] | string): StreamView {
-    const { tenant, name, id, filters, retentionMs, retentionBytes, partitions, state } = stream
+    const { tenant, name, id, version, filters, retentionMs, retentionBytes, partitions, state } = stream
     const view = {
       tenant,
       name,
       id,
+      version,
       filters,
       retentionMs,
       retentionBytes,

@@ -1,7 +1,7 @@
 import { Type } from '@sinclair/typebox'
 import { downloadRoute, route, streamRoute } from '../../api/define-route.ts'
 import { DEFINITION_PAGE } from '../../api/paging.ts'
-import { choice, field, object, optional } from '../../api/schema.ts'
+import { choice, field, IF_VERSION, object, optional } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -86,7 +86,7 @@ export function streamRoutes(dependencies: StreamDependencies) {
       query: {
         dryRun: Type.Boolean({ default: false, description: 'Change nothing, and only estimate what would expire.' }),
       },
-      body: object(optional({ filters: FILTERS, ...SETTINGS })),
+      body: object(optional({ filters: FILTERS, ...SETTINGS, version: IF_VERSION })),
       result: UPDATED,
       handle: ({ params, query, body }) => admin.update(params, body, query.dryRun === true),
     }),

@@ -1,7 +1,7 @@
 import { Type } from '@sinclair/typebox'
 import { MESSAGE_OUTPUT } from '../../api/message-schemas.ts'
 import { NEXT as NEXT_PAGE } from '../../api/paging.ts'
-import { choice, field, list, object, optional, orNull, SILENT, TEXT, warned } from '../../api/schema.ts'
+import { choice, field, list, object, optional, orNull, SILENT, TEXT, VERSION, warned } from '../../api/schema.ts'
 import { NO_SIZE_LIMIT } from '../../domain/stream-size-limit.ts'
 import { FIELDS_MAX } from '../../stream/fields/names.ts'
 
@@ -27,6 +27,7 @@ export const STREAM = warned({
   tenant: TEXT,
   name: TEXT,
   id: field('string', 'Changes when a stream is deleted and created again.'),
+  version: VERSION,
   filters: FILTERS,
   ...SETTINGS,
   state: choice(['starting', 'recording', 'restoring'], { type: 'string' }),

@@ -1,7 +1,20 @@
 import { Type } from '@sinclair/typebox'
 import { optionSchema } from '../../api/option-schemas.ts'
 import { NEXT } from '../../api/paging.ts'
-import { COUNT, choice, field, list, nullable, object, orNull, record, refine, SILENT, TEXT } from '../../api/schema.ts'
+import {
+  COUNT,
+  choice,
+  field,
+  IF_VERSION,
+  list,
+  nullable,
+  object,
+  orNull,
+  record,
+  refine,
+  SILENT,
+  TEXT,
+} from '../../api/schema.ts'
 import { CLUSTER_LIMIT_NAMES } from '../../kv/catalog/cluster-limits.ts'
 import { COUNTED } from '../../tenant/count-quotas.ts'
 import { RESOURCES, type Resource, SETTING_GROUPS, SETTING_SOURCES, TENANT_STATES } from '../../tenant/index.ts'
@@ -49,9 +62,7 @@ export const CHANGE = object({
     description:
       'Values by setting name. Text such as "yes", "10Mi", "100k" or "1m30s" is accepted, and null unsets a setting.',
   }),
-  version: Type.Optional(
-    Type.Integer({ minimum: 0, description: 'Apply the change only if the stored settings still have this version.' }),
-  ),
+  version: Type.Optional(IF_VERSION),
 })
 export const QUOTAS = object({
   tenant: field('string'),

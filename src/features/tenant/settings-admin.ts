@@ -2,6 +2,7 @@ import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
+import { checkVersion } from '../../base/version-check.ts'
 import { DEFAULT_TENANT, type TenantId } from '../../domain/ids.ts'
 import type { MetaRanges } from '../../kv/controller/bootstrap.ts'
 import { ANY_KEY, type CountLimit, type MetaSettings, setWithinLimits } from '../../kv/controller/meta-settings.ts'
@@ -109,7 +110,7 @@ export class SettingsAdmin {
     const contended = () =>
       new BrokerError('CONFLICT', `Cannot change settings of ${called(tenant)}: too many concurrent changes; try again`)
     return compareAndSet(TRIES_MAX, contended, async () => {
-      if (version !== null && version !== versionOf(record)) throw versionConflict(tenant, version, versionOf(record))
+      checkVersion(`the list of settings of ${called(tenant)}`, version, versionOf(record))
       const after = { ...decodeSettings(record).settings, ...set }
       for (const name of unset) delete after[name]
       const written = await this.#write(tenant, record, encodeSettings(after))
@@ -226,11 +227,6 @@ function limitsOf(tenant: TenantId | null, state: MetaState): CountLimit[] {
 
 function versionOf(record: Setting | null): number {
   return record?.version ?? 0
-}
-
-function versionConflict(tenant: TenantId | null, version: number, now: number): BrokerError {
-  const text = `Cannot change settings of ${called(tenant)}: their current version is ${now}, not ${version}; read them again and retry`
-  return new BrokerError('CONFLICT', text)
 }
 
 function called(tenant: TenantId | null): string {

@@ -10,6 +10,7 @@ import {
 } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
+import { checkVersion } from '../../base/version-check.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import type { RecordScan } from '../../kv/records/index.ts'
 import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
@@ -22,6 +23,7 @@ import { hasLimits, hasNetworks, type LimitsGate, type UserInput } from './user-
 
 export interface RoleInfo extends Role, Warned {
   initial: boolean
+  version: number
 }
 
 export interface RoleList extends Output<typeof ROLES> {
@@ -58,7 +60,9 @@ export class RoleAdmin {
    */
   list(tenant: string, query: NameQuery): RoleList {
     const { records, next } = this.#records.scan(scanOf('roles', tenant, query))
-    const roles = records.filter(({ name }) => name !== DEFAULT_ROLE).map((record) => this.#infoOf(decodeRole(record)))
+    const roles = records
+      .filter(({ name }) => name !== DEFAULT_ROLE)
+      .map((record) => this.#infoOf(decodeRole(record), record.version))
     if (query.after === undefined && DEFAULT_ROLE.startsWith(query.prefix ?? '')) {
       roles.unshift(this.show(tenant, DEFAULT_ROLE))
     }
@@ -68,9 +72,9 @@ export class RoleAdmin {
   find(tenant: string, name: string): RoleInfo | null {
     validateName('role name', name)
     const record = this.#records.get({ table: 'roles', tenant, name })
-    if (record !== null) return this.#infoOf(decodeRole(record))
+    if (record !== null) return this.#infoOf(decodeRole(record), record.version)
     if (name !== DEFAULT_ROLE) return null
-    return { tenant, name, rules: [], initial: false }
+    return { tenant, name, rules: [], initial: false, version: 0 }
   }
 
   show(tenant: string, name: string): RoleInfo {
@@ -82,8 +86,9 @@ export class RoleAdmin {
   /**
    * Creates a role, or replaces its rules, its limits or both.
    * @param ceiling set if a tenant's own token makes the change
+   * @param version the version that the stored role must have, or 0 if it must not exist
    */
-  async set(change: RoleChange, ceiling?: Ceiling): Promise<RoleInfo> {
+  async set(change: RoleChange, ceiling?: Ceiling, version?: number): Promise<RoleInfo> {
     const { tenant, name } = change
     if (change.rules === undefined && change.limits === undefined) {
       throw new BrokerError('INVALID_ARGUMENT', 'A role needs "rules", "limits" or both')
@@ -94,6 +99,7 @@ export class RoleAdmin {
     return compareAndSet(ATTEMPTS_MAX, contended, async () => {
       await this.#records.sync()
       const expected = this.#records.get({ table: 'roles', tenant, name })?.version ?? 0
+      checkVersion(`role "${name}"`, version, expected)
       const before = this.find(tenant, name)
       const initial = before?.initial === true && change.rules === undefined
       const { rules = before?.rules ?? [], limits: given = before?.limits } = change
@@ -101,11 +107,11 @@ export class RoleAdmin {
       const limited = withinCeiling(`role "${name}"`, limits, before, ceiling)
       const write = { ...encodeRole({ tenant, name, rules, initial, ...limited }), expected }
       const countMax = countQuotaOf(this.#quotas, tenant, 'rolesMax')
-      const { conflicts, isOverLimit } = await this.#records.write([write], { countMax })
-      if (isOverLimit) {
+      const written = await this.#records.write([write], { countMax })
+      if (written.isOverLimit) {
         throw new BrokerError('QUOTA_EXCEEDED', `The tenant "${tenant}" already has ${countMax} roles (rolesMax)`)
       }
-      return conflicts.length === 0 ? this.#infoOf(decodeRole(write)) : RETRY
+      return written.conflicts.length === 0 ? this.#infoOf(decodeRole(write), written.version) : RETRY
     })
   }
 
@@ -136,9 +142,9 @@ export class RoleAdmin {
     await this.#records.write([{ table: 'roles', tenant, name, value }])
   }
 
-  #infoOf(role: Role): RoleInfo {
+  #infoOf(role: Role, version: number): RoleInfo {
     const warnings = [...this.#networkWarnings(role.limits?.networks ?? []), ...roleWarnings(role)]
-    return withWarnings({ ...role, initial: role.initial === true }, warnings)
+    return withWarnings({ ...role, initial: role.initial === true, version }, warnings)
   }
 }
 

@@ -2,7 +2,7 @@ import { Type } from '@sinclair/typebox'
 import { downloadRoute, type QueryOf, route, type Scope } from '../../api/define-route.ts'
 import { RECORD_PAGE } from '../../api/paging.ts'
 import type { ApiCaller, ApiRequest } from '../../api/routes.ts'
-import { choice, field, list, object, optional, refine } from '../../api/schema.ts'
+import { choice, field, IF_VERSION, list, object, optional, refine } from '../../api/schema.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { TenantId } from '../../domain/ids.ts'
 import { RECORD_LIMITS, type RecordReader } from '../../kv/records/index.ts'
@@ -112,9 +112,9 @@ function accountRoutes(dependencies: UserDependencies) {
       summary: 'Change the given fields of a user, and keep the others.',
       body: schemas.USER_CHANGE,
       result: schemas.CHANGED_USER,
-      handle: ({ params, body, ...request }) =>
+      handle: ({ params, body: { version, ...body }, ...request }) =>
         withSecret({ ...body, name: params.name }, (input) =>
-          users.update(params.tenant, input, changeOf(dependencies, request)),
+          users.update(params.tenant, input, { ...changeOf(dependencies, request), version }),
         ),
     }),
     route('DELETE /tenants/{tenant}/users/{name}', {
@@ -278,10 +278,10 @@ function roleRoutes(dependencies: UserDependencies) {
       role: 'admin',
       tag: 'roles',
       summary: 'Create a role, or replace its rules, its limits or both. This also affects connected clients.',
-      body: object(optional({ rules: schemas.RULES, limits: schemas.NEW_LIMITS })),
+      body: object(optional({ rules: schemas.RULES, limits: schemas.NEW_LIMITS, version: IF_VERSION })),
       result: schemas.ROLE,
-      handle: ({ params, body, caller }) =>
-        roles.set({ ...body, ...editable(params) }, ceilingOf(dependencies, caller)),
+      handle: ({ params, body: { version, ...body }, caller }) =>
+        roles.set({ ...body, ...editable(params) }, ceilingOf(dependencies, caller), version),
     }),
     route('DELETE /tenants/{tenant}/roles/{name}', {
       role: 'admin',

@@ -3,7 +3,19 @@
 import { Type } from '@sinclair/typebox'
 import { NEXT, RECORD_PAGE } from '../../api/paging.ts'
 import { API_ROLES } from '../../api/routes.ts'
-import { choice, field, list, object, optional, orNull, refine, TEXT, warned } from '../../api/schema.ts'
+import {
+  choice,
+  field,
+  IF_VERSION,
+  list,
+  object,
+  optional,
+  orNull,
+  refine,
+  TEXT,
+  VERSION,
+  warned,
+} from '../../api/schema.ts'
 import { USER_LIMITS } from '../../auth/builtin/records.ts'
 import { CAPPED_LIMITS, USER_LIMIT_OPTIONS, type UserLimits, type UserLimitsInput } from '../../tenant/user-limits.ts'
 
@@ -71,7 +83,7 @@ const USER_CHANGE_FIELDS = {
   limits: NEW_LIMITS,
 }
 const generatePassword = field('boolean', 'Generate a secret as the password. Only the response contains it.')
-export const USER_CHANGE = object(optional({ ...USER_CHANGE_FIELDS, generatePassword }))
+export const USER_CHANGE = object(optional({ ...USER_CHANGE_FIELDS, generatePassword, version: IF_VERSION }))
 export const NEW_USER = object({ name: NAME, ...optional({ ...USER_CHANGE_FIELDS, generatePassword }) })
 export const BATCH_USER = object({ name: NAME, ...optional(USER_CHANGE_FIELDS) })
 
@@ -81,6 +93,7 @@ const USER_FIELDS = {
   ...SETTABLE,
   hasPassword: field('boolean'),
   createdMs: CREATED,
+  version: VERSION,
   ...LIMITED,
 }
 const USER = warned(USER_FIELDS)
@@ -154,6 +167,7 @@ export const ROLE = warned({
   rules: RULES,
   ...LIMITED,
   initial: field('boolean', 'True for a default role that has kept its full access from release 0.8.0 or earlier.'),
+  version: VERSION,
 })
 export const ROLES = object({ roles: list(ROLE), next: NEXT })
 

@@ -19,6 +19,7 @@ import { WorkPool } from '../../auth/work-pool.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
 import type { Clock } from '../../base/time/clock.ts'
+import { checkVersion } from '../../base/version-check.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { RECORD_LIMITS, type RecordWrite, recordBytes } from '../../kv/records/index.ts'
 import { type CountQuotas, countQuotaOf } from '../../tenant/count-quotas.ts'
@@ -43,6 +44,7 @@ import { hasLimits, type LimitsGate, type UserInput, validateUserInput } from '.
 /** A user as the API shows it, without the password hash. */
 export interface UserInfo extends Omit<User, 'passwordHash'>, Warned {
   hasPassword: boolean
+  version: number
 }
 
 export interface UserList extends Output<typeof USERS> {
@@ -145,7 +147,7 @@ export class UserAdmin {
 
   list(tenant: string, query: NameQuery): UserList {
     const { records, next } = this.#records.scan(scanOf('users', tenant, query))
-    const users = records.map((record) => this.#infoOf(decodeUser(record)))
+    const users = records.map((record) => this.#infoOf(decodeUser(record), record.version))
     return {
       users,
       next: next?.name ?? null,
@@ -157,9 +159,9 @@ export class UserAdmin {
 
   /** @param settings the tenant's, to which capped limits are reduced */
   show(tenant: string, name: string, settings?: TenantSettings): UserInfo & { effectiveLimits?: UserLimits } {
-    const { user } = this.#require(tenant, name)
+    const { user, version } = this.#require(tenant, name)
     const limits = new TenantPolicies(this.#records, tenant).limitsOf(user)
-    return { ...this.#infoOf(user), ...(limits && { effectiveLimits: effectiveLimitsOf(limits, settings) }) }
+    return { ...this.#infoOf(user, version), ...(limits && { effectiveLimits: effectiveLimitsOf(limits, settings) }) }
   }
 
   async create(
@@ -172,11 +174,11 @@ export class UserAdmin {
     const user = this.#merge(tenant, hashed, null, ceiling)
     const write = { ...encodeUser(user), expected: 0 }
     if (hasDefaultRole(user)) await storeEmptyDefault(this.#records, tenant)
-    const { conflicts, isOverLimit } = await this.#records.write([write], { countMax: this.#limitOf(tenant) })
+    const { conflicts, isOverLimit, version } = await this.#records.write([write], { countMax: this.#limitOf(tenant) })
     if (isOverLimit) throw this.#overLimit(tenant, 1)
     if (conflicts.length === 0) {
       this.#addVerifier(tenant, hashed)
-      return { ...this.#infoOf(user), active: this.#active }
+      return { ...this.#infoOf(user, version), active: this.#active }
     }
     throw new BrokerError(
       'CONFLICT',
@@ -184,19 +186,24 @@ export class UserAdmin {
     )
   }
 
-  /** Sets the given fields of a user, and keeps the others. */
-  async update(tenant: string, input: UserInput, { checkpoint, ceiling }: ChangeOptions = {}): Promise<UserInfo> {
+  /** Sets the given fields of a user, and keeps the others. With `version`, the stored user must still have it. */
+  async update(
+    tenant: string,
+    input: UserInput,
+    { checkpoint, ceiling, version }: ChangeOptions & { version?: number | undefined } = {},
+  ): Promise<UserInfo> {
     await this.#validate(tenant, [input], false, { ceiling })
     const hashed = await this.#hashed(tenant, input, checkpoint)
     const contended = () => beingChanged(input.name)
     return compareAndSet(ATTEMPTS_MAX, contended, async () => {
       const stored = this.#require(tenant, input.name)
+      checkVersion(`user "${input.name}"`, version, stored.version)
       const user = this.#merge(tenant, hashed, stored.user, ceiling)
       if (hasDefaultRole(user)) await storeEmptyDefault(this.#records, tenant)
-      const { conflicts } = await this.#records.write([{ ...encodeUser(user), expected: stored.version }])
-      if (conflicts.length > 0) return RETRY
+      const written = await this.#records.write([{ ...encodeUser(user), expected: stored.version }])
+      if (written.conflicts.length > 0) return RETRY
       this.#addVerifier(tenant, hashed)
-      return this.#infoOf(user)
+      return this.#infoOf(user, written.version)
     })
   }
 
@@ -453,9 +460,9 @@ export class UserAdmin {
     throw new BrokerError('NOT_FOUND', `There is no user "${name}" in tenant "${tenant}"`)
   }
 
-  #infoOf({ passwordHash, ...user }: User): UserInfo {
+  #infoOf({ passwordHash, ...user }: User, version: number): UserInfo {
     const warnings = [...this.#networkWarnings(user.limits?.networks ?? []), ...userWarnings(user)]
-    return withWarnings({ ...user, hasPassword: passwordHash !== null }, warnings)
+    return withWarnings({ ...user, hasPassword: passwordHash !== null, version }, warnings)
   }
 }
 

@@ -20,7 +20,7 @@ import {
   type WholeQueue,
 } from './types.ts'
 
-/** Maximum commands of one purge. Only entries in flight need more than one. */
+/** Maximum commands of a purge without a bound. Only entries in flight need more than one. */
 const PURGE_STEPS_MAX = 1_000
 /** The deadline of each query for problems. `flockmq status` waits for them. */
 const PROBLEMS_DEADLINE_MS = 1_000
@@ -106,15 +106,25 @@ export class QueueClient {
     return partitions.length === 0 ? null : wholeQueue(partitions)
   }
 
-  /** Deletes the message with this sequence number, or all messages if it is null. Returns how many were deleted. */
-  async discard(queue: InboxKey & { incarnation: number }, sequence: number | null): Promise<number> {
+  /**
+   * Deletes the message with this sequence number, or all messages if it is null. Returns how many were deleted.
+   * @param upTo makes a purge keep the messages after this sequence number
+   */
+  async discard(
+    queue: InboxKey & { incarnation: number; appended?: number },
+    sequence: number | null,
+    upTo?: number,
+  ): Promise<number> {
     this.#checkGate()
     const key = inboxStart(queue.tenant, queue.inbox)
-    const reset = sequence === null && { extension: { resetsRestore: true } }
+    const isBounded = upTo !== undefined && this.#gates.isOpen('bounded-purge')
+    if (!isBounded && upTo !== undefined && upTo !== queue.appended)
+      throw gateClosed('bounded-purge', 'More messages have arrived, and a purge cannot keep them yet', 'CONFLICT')
+    const reset = sequence === null && { extension: { resetsRestore: true, ...(isBounded && { purgeUpTo: upTo }) } }
     const command = { type: 'discard', key, incarnation: queue.incarnation, sequence, ...reset } as const
     downgrade(command, this.#gates)
     let messages = 0
-    for (let steps = 0; steps < PURGE_STEPS_MAX; steps++) {
+    for (let steps = 0; isBounded || steps < PURGE_STEPS_MAX; steps++) {
       const response = await this.#ranges.mutate(key, command, { independent: true })
       if (typeof response !== 'object' || response.type !== 'discarded') return messages
       messages += response.messages

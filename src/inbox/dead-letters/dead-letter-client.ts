@@ -5,6 +5,7 @@ import type { Message } from '../../domain/message.ts'
 import type { QueueFull } from '../../domain/refusals.ts'
 import { ceilingRefusal, isStopped, type SpaceCeilings } from '../../domain/space-ceiling.ts'
 import { backlogNameOf } from '../backlog/local-sizes.ts'
+import { markedIn, purgeMarkOf } from '../backlog/purge-mark.ts'
 import type { QueueReport } from '../backlog/types.ts'
 import type { FeedEntry, InboxKey } from '../contract.ts'
 import { readPartitions } from '../partitions/reports.ts'
@@ -122,9 +123,9 @@ export class DeadLetterClient {
   async list(
     queue: InboxKey,
     page: { after: number; limit: number },
-  ): Promise<{ entries: DeadLetter[]; more: boolean; total: number }> {
+  ): Promise<{ entries: DeadLetter[]; more: boolean; total: number; purgeMark: string }> {
     const partitions = await this.#partitions(queue)
-    return { ...(await this.#read(partitions, page)), total: totalOf(partitions) }
+    return { ...(await this.#read(partitions, page)), total: totalOf(partitions), purgeMark: purgeMarkOf(partitions) }
   }
 
   /**
@@ -186,6 +187,23 @@ export class DeadLetterClient {
       const action = edit === 'delete' ? edit : sequence === null && deadLetters! > RETURNED_MAX ? 'append' : 'return'
       await this.#inSteps({ type: 'dead-letters', key, incarnation, action, from, to }, edited)
     }
+    return edited
+  }
+
+  /**
+   * Deletes the dead letters that were there at a purge mark. In a group, a job keeps its number when it becomes one, so
+   * the new ones cannot be told apart, and nothing is deleted if there are more than at the mark.
+   */
+  async purge(queue: InboxKey, mark: string): Promise<Edited> {
+    const edited = { messages: 0, isFull: false }
+    const marked = (await this.#partitions(queue)).flatMap((now) => {
+      const before = markedIn(mark, now)
+      return before === null ? [] : { ...now, to: before.appended, hasMore: now.deadLetters! > before.deadLetters }
+    })
+    if (marked.some(({ kind, hasMore }) => kind === 'group' && hasMore))
+      throw new BrokerError('CONFLICT', 'Nothing was deleted, because more dead letters have arrived: list them again')
+    for (const { key, incarnation, to } of marked)
+      await this.#inSteps({ type: 'dead-letters', key, incarnation, action: 'delete', from: 1, to }, edited)
     return edited
   }
 

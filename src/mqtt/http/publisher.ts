@@ -102,14 +102,14 @@ export class DevicePublisher {
     return message
   }
 
-  async #authorize({ tenant, clientId, identity: { permissions } }: Device, message: Message): Promise<void> {
+  async #authorize({ tenant, clientId, identity: { permissions, user } }: Device, message: Message): Promise<void> {
     const { router } = this.#deps
     const authorizer = permissions.all ? null : new PublishAuthorizer(permissions)
     const decision = await router.authorize('device', tenant, message, authorizer)
     if (decision === true) return
     if (decision instanceof BrokerError) throw decision
     if (decision === null) throw refused(REASON.SERVER_UNAVAILABLE, 'Authorization is not available: retry later')
-    router.reportDenied(tenant, clientId, message)
+    router.reportDenied(tenant, clientId, user, message)
     const reason =
       decision === false ? 'Not authorized to publish to this topic' : 'The topic is reserved for the broker'
     throw refused(REASON.NOT_AUTHORIZED, reason)

@@ -29,7 +29,11 @@ export async function readRetained(
     throw refusedAs({ reasonCode: REASON.SERVER_UNAVAILABLE, reason: 'Authorization is not available: retry later' })
   }
   if (decision !== true || !(permissions.all || permissions.receive(topic))) {
-    events.report('subscribe.denied', tenant, clientId, REASON.NOT_AUTHORIZED, { filter: topic, qos: 0 })
+    events.report('subscribe.denied', tenant, clientId, REASON.NOT_AUTHORIZED, {
+      filter: topic,
+      qos: 0,
+      user: device.identity.user,
+    })
     throw refusedAs({ reasonCode: REASON.NOT_AUTHORIZED, reason: 'Not authorized to subscribe to this topic' })
   }
   const charge = (name: 'retainMatchesPerSecond' | 'retainMatchBytesPerSecond', amount: number) => {

@@ -382,7 +382,8 @@ export class Inbound implements PublishHandler, PublishHome {
 
   /** Refuses a publish that is not authorized. An MQTT 3.x client gets a normal acknowledgement (MQTT 3.1.1 3.3.5). */
   #deny(sent: Pick<Message, 'topic' | 'qos'>, packetId: number): void {
-    this.deps.router.reportDenied(this.client.tenant, this.client.clientId, sent)
+    const { tenant, clientId, session } = this.client
+    this.deps.router.reportDenied(tenant, clientId, session.identity!.user, sent)
     if (sent.qos > 0) this.acks.ready(sent.qos, packetId, REASON.NOT_AUTHORIZED)
   }
 

@@ -143,7 +143,8 @@ export async function attach(
     if (denial !== null && !dropsWill) return denial
     if (dropsWill) {
       const { topic, qos } = packet.will!
-      deps.events.report('publish.denied', client.tenant, agreement.clientId, REASON.NOT_AUTHORIZED, { topic, qos })
+      const detail = { topic, qos, user: client.session.identity!.user }
+      deps.events.report('publish.denied', client.tenant, agreement.clientId, REASON.NOT_AUTHORIZED, detail)
     }
     const connect = dropsWill ? { ...packet, will: null } : packet
     const key = { tenant: client.tenant, inbox: agreement.clientId as InboxId }
@@ -374,7 +375,7 @@ async function keepAllowed(
   const denied = isUnchecked ? subscriptions : deniedShares(client.session.identity!.permissions, subscriptions)
   if (denied.length === 0) return subscriptions
   const filters = denied.map(({ filter }) => filter)
-  reportDenied(deps.events, { tenant: owner.tenant, clientId: owner.inbox }, denied)
+  reportDenied(deps.events, { tenant: owner.tenant, clientId: owner.inbox, session: client.session }, denied)
   await deps.inbox.unsubscribe(owner, filters)
   void deps.routes.remove(owner, owner.incarnation, denied)
   return subscriptions.filter(({ filter }) => !filters.includes(filter))

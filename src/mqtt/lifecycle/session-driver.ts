@@ -887,12 +887,12 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   #isWillDenied(): boolean {
     if (this.#willDelaySeconds !== null && this.#deps.exclusions.checkClient(this, this.#session.identity)) return true
     if (this.#will === null) return false
-    const { permissions } = this.#session.identity!
+    const { permissions, user } = this.#session.identity!
     const { topic, qos, retain } = this.#will
     const isAllowed = permissions.all || permissions.publish(topic, qos, retain) !== false
     if (isAllowed && permissions.revoked !== true) return false
     const { events } = this.#deps
-    events.report('publish.denied', this.#tenant, this.#clientId, REASON.NOT_AUTHORIZED, { topic, qos })
+    events.report('publish.denied', this.#tenant, this.#clientId, REASON.NOT_AUTHORIZED, { topic, qos, user })
     events.drop('not-authorized', this.#tenant, this.#clientId, topic, qos)
     return true
   }

@@ -132,7 +132,7 @@ export class ClientEvents {
         if (events.enabled('subscribe.acknowledged'))
           events.report('subscribe.acknowledged', tenant, clientId, 0, detail)
       } else if (refusal === REASON.NOT_AUTHORIZED) {
-        events.report('subscribe.denied', tenant, clientId, refusal, detail)
+        events.report('subscribe.denied', tenant, clientId, refusal, { ...detail, user: client.session.identity!.user })
       } else {
         const reasonCode = subackReason(refusal, 5) ?? refusal
         events.report('subscribe.failed', tenant, clientId, reasonCode, {

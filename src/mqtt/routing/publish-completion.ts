@@ -94,6 +94,8 @@ export interface PublishContext extends ReadResult {
   retried?: { outputs: readonly string[] }
   /** True if the message is only retained, so that a retry as a dead letter would wrongly deliver it. */
   isOnlyRetained?: boolean
+  /** Called with a sentence if the rules drop the message, keep it as a dead letter or move it to another topic. */
+  diverted?: (note: string) => void
   /** What the rules made of a message that is passed again, so that they run and count once. */
   ruled?: { ruling: Ruling; expirySeconds: number } | undefined
 }

@@ -160,8 +160,8 @@ export class Router {
   }
 
   /** Reports a message that is dropped because its publisher is not authorized. */
-  reportDenied(tenant: TenantId, clientId: string, { topic, qos }: Pick<Sent, 'topic' | 'qos'>): void {
-    this.#parts.events.report('publish.denied', tenant, clientId, REASON.NOT_AUTHORIZED, { topic, qos })
+  reportDenied(tenant: TenantId, clientId: string, user: string, { topic, qos }: Pick<Sent, 'topic' | 'qos'>): void {
+    this.#parts.events.report('publish.denied', tenant, clientId, REASON.NOT_AUTHORIZED, { topic, qos, user })
     this.#parts.events.drop('not-authorized', tenant, clientId, topic, qos)
   }
 

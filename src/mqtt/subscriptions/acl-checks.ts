@@ -116,11 +116,12 @@ export function withoutDenied(
 
 export function reportDenied(
   events: EventBus,
-  { tenant, clientId }: Pick<ClientInfo, 'tenant' | 'clientId'>,
+  { tenant, clientId, session }: Pick<ClientInfo, 'tenant' | 'clientId' | 'session'>,
   denied: readonly Subscribed[],
 ): void {
+  const { user } = session.identity!
   for (const { filter, options } of denied)
-    events.report('subscribe.denied', tenant, clientId, REASON.NOT_AUTHORIZED, { filter, qos: options.qos })
+    events.report('subscribe.denied', tenant, clientId, REASON.NOT_AUTHORIZED, { filter, qos: options.qos, user })
 }
 
 /**

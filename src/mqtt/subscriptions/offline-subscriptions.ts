@@ -1,3 +1,4 @@
+import type { ListenerAuth } from '../../auth/listener-auth.ts'
 import {
   type Inbox,
   type InboxHead,
@@ -15,6 +16,7 @@ import { groupQosProblem } from './declared-groups.ts'
 import type { SessionRoutes } from './session-routes.ts'
 import {
   locateStream,
+  mayReplay,
   namesStream,
   STREAM_SUBSCRIPTIONS_MAX,
   type StreamRequestDependencies,
@@ -31,6 +33,7 @@ export type StoredSession = Pick<InboxHead, 'tenant' | 'inbox' | 'incarnation'>
 export class StoredSubscriptions {
   readonly #streamDependencies: StreamRequestDependencies
   readonly #inbox: Inbox
+  readonly #auth: Pick<ListenerAuth, 'offlinePermissions'>
   readonly #routes: SessionRoutes
   readonly #settings: SettingsSource
   readonly #quotas: QuotaIndex
@@ -39,6 +42,7 @@ export class StoredSubscriptions {
   constructor(
     parts: StreamRequestDependencies & {
       inbox: Inbox
+      auth: Pick<ListenerAuth, 'offlinePermissions'>
       routes: SessionRoutes
       settings: SettingsSource
       quotas: QuotaIndex
@@ -47,6 +51,7 @@ export class StoredSubscriptions {
   ) {
     this.#streamDependencies = parts
     this.#inbox = parts.inbox
+    this.#auth = parts.auth
     this.#routes = parts.routes
     this.#settings = parts.settings
     this.#quotas = parts.quotas
@@ -54,10 +59,13 @@ export class StoredSubscriptions {
   }
 
   /**
-   * Adds a subscription to an offline session and resolves with the SUBACK reason code. The ACL is not checked, because
-   * an offline client's permissions are unknown.
+   * Adds a subscription to an offline session and resolves with the SUBACK reason code. The client's permissions apply,
+   * unless only a login yields them, as with a webhook.
    */
-  async subscribe(head: StoredSession, subscription: AdminSubscription): Promise<number> {
+  async subscribe(
+    head: StoredSession & Pick<InboxHead, 'user' | 'limitsSource'>,
+    subscription: AdminSubscription,
+  ): Promise<number> {
     const settings = this.#settings.of(head.tenant)
     const request = checkAdminSubscription(subscription, true, settings)
     const { filter, options, refusal } = request
@@ -67,6 +75,13 @@ export class StoredSubscriptions {
     const stored = await this.#inbox.subscriptions(head)
     const known = stored.find((each) => each.filter === filter)
     const isStream = known === undefined ? settings.streamReplay && namesStream(filter) : known.position !== undefined
+    const { tenant, user, inbox: clientId, limitsSource } = head
+    const permissions = this.#auth.offlinePermissions({ tenant, user, clientId }, limitsSource)
+    if (permissions !== undefined && !permissions.all) {
+      const { qos } = options
+      const decision = await (isStream ? mayReplay(permissions, filter, qos) : permissions.subscribe(filter, qos))
+      if (decision !== true) return decision || REASON.NOT_AUTHORIZED
+    }
     if (isStream) return this.#subscribeToStream(head, request, stored, known)
     if (known === undefined && !this.#reserveQuota(head, filter, stored)) return REASON.QUOTA_EXCEEDED
     const owner = ownerOf(head)

@@ -165,6 +165,7 @@ export class SubscriptionHandler {
       for (const filter of denied) {
         this.#deps.events.report('unsubscribe.denied', client.tenant, client.clientId, REASON.NOT_AUTHORIZED, {
           filter,
+          user: client.session.identity!.user,
         })
       }
       this.#unsubscribeExcept(packetId, filters, denied)

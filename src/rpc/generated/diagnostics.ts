@@ -117,6 +117,8 @@ export interface EndTraceRequest {
   tenant: string
   /** The id of the trace. */
   id: string
+  /** If true, the trace only stops recording, and its events stay readable as after its end. */
+  keepsEvents: boolean
 }
 
 export interface EndTraceResponse {

@@ -27,6 +27,8 @@ export interface CommandExtension {
   keepsPlaces: boolean
   /** In `discard`: a backup that was restored into the group before can be restored again. */
   resetsRestore: boolean
+  /** In `discard`: a purge keeps the entries after this one (feature gate `bounded-purge`). */
+  purgeUpTo: number | null
   /** In `restore`: the auth provider of the session's user (feature gate `session-providers`). */
   provider: string | null
   /** In `receive-digest`: the message's sound digest (feature gate `publisher-queues`). */

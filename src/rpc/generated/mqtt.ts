@@ -251,6 +251,8 @@ export interface PublishResponse {
   reasonCode: number
   /** The name of the reason code. */
   reason: string
+  /** What the rules did with the message, if it did not stay on its topic. */
+  note: string | null
 }
 
 export interface PublishBatchRequest {

@@ -1,13 +1,14 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { checkVersion } from '../../base/version-check.ts'
 import type { TenantId } from '../../domain/ids.ts'
 import { ConfiguredDefinitions, type PeerConfigurations } from '../../kv/catalog/configured.ts'
 import type { CatalogListener } from '../../kv/catalog/copy.ts'
 import { ChangeFinisher } from '../../kv/catalog/finisher.ts'
 import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import type { Stream, StreamDefinition, StreamStore } from '../contract.ts'
-import { checkedStreamDefinition, isStreamName } from '../definition.ts'
+import { checkedStreamDefinition, isStreamName, parseStreamDefinition } from '../definition.ts'
 import { type ChangeParts, redefined, StreamChanges } from './changes.ts'
 import {
   type ConfiguredOptions,
@@ -166,10 +167,15 @@ export class StreamCatalog implements MetricSource {
     return this.#applied(record)
   }
 
-  async update(input: StreamDefinition): Promise<Stream> {
-    const definition = checkedStreamDefinition(input)
-    const record = await this.#changes.change(keyOf(definition), (stored) => {
-      const current = stored ?? notFound(definition)
+  /** Sets the given fields, and keeps the stored value of the others. With `version`, the stream must still have it. */
+  async update(
+    { tenant, name, ...changes }: Pick<StreamDefinition, 'tenant' | 'name'> & Partial<StreamDefinition>,
+    version?: number,
+  ): Promise<Stream> {
+    const record = await this.#changes.change(keyOf({ tenant, name }), (stored) => {
+      const current = stored ?? notFound({ tenant, name })
+      checkVersion(`stream "${name}"`, version, current.version)
+      const definition = parseStreamDefinition(tenant, name, changes, current)
       return this.#changes.updated(current, fieldsOf, () => redefined(current, definition))
     })
     return this.#applied(record)

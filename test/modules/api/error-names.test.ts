@@ -26,3 +26,21 @@ test('error messages show node names instead of ids', async () => {
   const { silent } = await new InProcessServices(() => members).hub('other').client(NODE_SERVICE).all(fail)
   expect(silent).toEqual([{ node: 'n3', error: problem.message }])
 })
+
+test('so do the errors within a result, but not its data', async () => {
+  const text = 'No answer from 3bfc5946-97a3'
+  const result = {
+    retainedError: text,
+    silent: [{ node: 'n1', error: text }],
+    payload: text,
+    userProperties: { error: text },
+  }
+  const place = { method: 'GET', path: '/things', role: 'read', tag: 'things', summary: 'Lists.' } as const
+  const [route] = withNodeNamesInErrors([{ ...place, handle: () => result }], new NodeNames(() => members))
+  const named = 'No answer from n3'
+  expect(await (route as Extract<ApiRoute, { handle: unknown }>).handle({} as ApiRequest)).toEqual({
+    ...result,
+    retainedError: named,
+    silent: [{ node: 'n1', error: named }],
+  })
+})

@@ -86,7 +86,10 @@ test('dead letters are backed up, keep their kind, and are deleted with their co
   await createBackup(file, { api: source.api, history: true, ...flags })
   for (let i = 0; i < 2; i++) await restore(file, { api: target.api, onConflict: 'skip', ...flags })
   const path = '/connectors/hook/dead-letters'
-  expect(await target.call(`${path}?payload=true`)).toEqual(await source.call(`${path}?payload=true`))
+  expect(await target.call(`${path}?payload=true`)).toEqual({
+    ...(await source.call(`${path}?payload=true`)),
+    purgeMark: expect.any(String),
+  })
 
   expect(await source.call('/connectors/hook', 'DELETE')).toMatchObject({ status: 409 })
   expect(await source.call(`${path}/1`, 'DELETE')).toEqual({ deleted: 1 })

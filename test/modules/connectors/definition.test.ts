@@ -111,6 +111,39 @@ describe('secrets', () => {
     })
   })
 
+  test('of headers are shown and matched by name', () => {
+    const [first, second] = [`Authorization: ${MASK}`, `X-Key: ${MASK}`]
+    const restored = (headers: string[], stored = hook) => parseDefinition({ ...HOOK, headers }, stored).headers
+    expect(redactDefinition(hook).headers).toEqual([first, second])
+    expect(restored([second])).toEqual(['X-Key: token-2'])
+    expect(restored(['New: 1', `X-Key:${MASK}`, first])).toEqual([
+      'New: 1',
+      'X-Key: token-2',
+      'Authorization: Bearer token-1',
+    ])
+    expect(restored([MASK, MASK])).toEqual(hook.headers)
+    for (const headers of [[MASK], [MASK, 'New: 1'], [`Other: ${MASK}`], [`Authorization: Basic ${MASK}`]])
+      expect(() => restored(headers), headers.join()).toThrow('headers: contains ********')
+    const repeated = { ...hook, headers: ['a: 1', 'a: 2'] }
+    expect(() => restored([`a: ${MASK}`], repeated)).toThrow('or more than one')
+  })
+
+  test.each([
+    ['*@h/v2/*?key=*&id=*', 'u:p@h/v2/T0000000000000000000001?key=k&id=7'],
+    ['h/other?new=1&id=*&key=*', 'h/other?new=1&id=7&key=k'],
+    ['*@h/', 'u:p@h/'],
+    ['h/in?renamed=*', null],
+    ['h/in/*/*', null],
+    ['*@other/in/*?key=*&id=*', null],
+    ['h.example/in?key=*', null],
+  ])('of a URL are kept on the same server: %s', (given, kept) => {
+    const stored = { ...hook, url: 'http://u:p@h/in/T0000000000000000000001?key=k&id=7' }
+    const update = () =>
+      parseDefinition({ ...HOOK, headers: null, url: `http://${given.replaceAll('*', MASK)}` }, stored).url
+    if (kept === null) expect(update).toThrow('url: contains ********')
+    else expect(update()).toBe(`http://${kept}`)
+  })
+
   test('cannot be moved to another URL through its mask', () => {
     expect(() => parseDefinition({ ...HOOK, url: `http://127.0.0.1:2/in?key=${MASK}` }, hook)).toThrow('url: contains')
   })

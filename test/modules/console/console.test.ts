@@ -2,9 +2,11 @@
 
 import { afterAll, afterEach, beforeAll, describe } from 'vitest'
 import { Harness } from './harness.ts'
+import { acrossNodesTests } from './screens/across-nodes.ts'
 import { backupTests } from './screens/backup.ts'
 import { clientsTests } from './screens/clients.ts'
 import { clusterTests } from './screens/cluster.ts'
+import { concurrentTests } from './screens/concurrent.ts'
 import { connectorsTests } from './screens/connectors.ts'
 import { delayedTests } from './screens/delayed.ts'
 import { eventsTests } from './screens/events.ts'
@@ -15,6 +17,7 @@ import { queuesTests } from './screens/queues.ts'
 import { rulesTests } from './screens/rules.ts'
 import { secretsTests } from './screens/secrets.ts'
 import { shellTests } from './screens/shell.ts'
+import { shownStateTests } from './screens/shown-state.ts'
 import { streamsTests } from './screens/streams.ts'
 import { tenantLifeCycleTests } from './screens/tenant-life-cycle.ts'
 import { tenantsTests } from './screens/tenants.ts'
@@ -42,6 +45,9 @@ describe('users', { tags: 'long' }, () => usersTests(harness))
 describe('secrets', () => secretsTests(harness))
 describe('connectors', { tags: 'long' }, () => connectorsTests(harness))
 describe('forms', { tags: 'long' }, () => formsTests(harness))
+describe('concurrent changes', { tags: 'long' }, () => concurrentTests(harness))
+describe('shown state', { tags: 'long' }, () => shownStateTests(harness))
+describe('across nodes', { tags: 'long' }, () => acrossNodesTests(harness))
 describe('events', { tags: 'long' }, () => eventsTests(harness))
 describe('backup', { tags: 'long' }, () => backupTests(harness))
 // These tests come last, because they kill a node.

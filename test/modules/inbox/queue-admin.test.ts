@@ -4,6 +4,7 @@ import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
 import type { QoS } from '../../../src/domain/message.ts'
 import { EndedSessionLog } from '../../../src/events/index.ts'
 import { KEPT_MAX } from '../../../src/inbox/backlog/backlog-index.ts'
+import { QueueClient } from '../../../src/inbox/backlog/client.ts'
 import { EndedGroups } from '../../../src/inbox/backlog/ended-groups.ts'
 import { STEP_ENTRIES_MAX } from '../../../src/inbox/backlog/store/discard.ts'
 import type { SessionFeed } from '../../../src/inbox/feed/session-feed.ts'
@@ -153,6 +154,36 @@ describe('a session', () => {
     expect(await damage()).toEqual([])
   })
 
+  test('keeps what follows the bound of a purge, which takes several steps', async () => {
+    const { world, queues, put, damage } = setUp()
+    const owner = await world.owner('a', { limits: LARGE })
+    await put(owner, 'ab', 2)
+    await put(owner, 'x'.repeat(STEP_ENTRIES_MAX + 1))
+    await world.detach(owner, { sentUpTo: 1 })
+    await queues.discard(owner, 3)
+    const { appended } = (await queues.report(owner))!.partitions[0]!
+    await put(owner, 'yz')
+    expect(await queues.discard(owner, null, appended)).toBe(appended - 1)
+    expect(await queues.discard(owner, null, appended)).toBe(0)
+    const client = world.open(await world.owner('a'))
+    await world.settle()
+    expect(client.got.map(({ sequence, released }) => [sequence, released])).toEqual([
+      [1, true],
+      [appended + 1, false],
+      [appended + 2, false],
+    ])
+    expect(await damage()).toEqual([])
+  })
+
+  test('refuses a bounded purge before its gate opens, if more messages have arrived', async () => {
+    const { world, put, offline } = setUp()
+    const queues = new QueueClient(world.ranges, { isOpen: (gate) => gate !== 'bounded-purge' })
+    const queue = { ...(await offline('a')), appended: 3 }
+    await put(queue, 'abc')
+    await expect(queues.discard(queue, null, 2)).rejects.toThrow('More messages have arrived')
+    expect(await queues.discard(queue, null, 3)).toBe(3)
+  })
+
   test('is purged in steps while many messages are in flight, and of all others in one', async () => {
     const { world, put, damage } = setUp()
     const owner = await world.owner('a', { limits: LARGE })
@@ -251,6 +282,32 @@ describe.each([false, true])('a group (ordered: %s)', (ordered) => {
     for (const { sequence } of released) client.feed.acknowledge(sequence)
     await world.advance(200)
     expect(client.seen.filter((each) => !each.endsWith('!'))).toEqual(['new'])
+    expect(await damage()).toEqual([])
+  })
+
+  test.each([
+    [1, 3],
+    [1, 900],
+    [2, 3],
+    [2, 900],
+  ] as const)('delivers the QoS %i messages that follow the bound %i of a purge', async (qos, upTo) => {
+    const { world, queues, put, join, damage } = setUp()
+    const [{ owner: a, queue }, { owner: b }] = [await join(group, 'a'), await join(group, 'b')]
+    let id = 40_000
+    const options = { credit: 2, packetIds: { take: () => id++, free() {} } }
+    for (const owner of [a, b]) world.openGroup(group, owner, options)
+    await put(queue, 'abcdefghij'.repeat(100), qos)
+    await world.detach(b)
+    expect(await queues.discard(queue, null, upTo)).toBe(upTo)
+    await world.detach(a)
+    const clients: Client[] = []
+    for (const name of 'ab')
+      clients.push(world.openGroup(group, await world.owner(name), { ...options, credit: 1_000 }))
+    for (const client of clients) client.auto = true
+    await world.advance(200)
+    const got = clients.flatMap((client) => client.got.filter(({ released }) => !released))
+    const sequences = [...new Set(got.map(({ sequence }) => sequence))].sort((x, y) => x - y)
+    expect(sequences).toEqual(Array.from({ length: 1_000 - upTo }, (_, i) => upTo + i + 1))
     expect(await damage()).toEqual([])
   })
 

@@ -74,7 +74,7 @@ export function AuditLog({ tenant }: { tenant: string | null }): VNode {
         {({ entries, next }) => (
           <>
             <Table label="Audit log" rows={entries} rowKey={(_, index) => index} columns={COLUMNS} empty={empty} />
-            <Pager next={next} />
+            <Pager rows={entries} next={next} />
           </>
         )}
       </Loaded>

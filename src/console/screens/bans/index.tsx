@@ -17,10 +17,10 @@ import {
   Text,
   TextField,
   Time,
-  toast,
   visible,
 } from '../../ui/index.ts'
 import { Expiry, LIFETIMES, PAGE_SIZE, Warnings } from '../users/common.tsx'
+import { addBan } from './ban.tsx'
 
 type Ban = Result<'GET /bans'>['bans'][number]
 type Kind = Ban['kind']
@@ -113,7 +113,9 @@ export function Bans(): VNode {
                 </Empty>
               }
             />
-            <Pager next={next}>{tenant !== null && 'Cluster-wide bans also apply to this tenant.'}</Pager>
+            <Pager rows={bans} next={next}>
+              {tenant !== null && 'Cluster-wide bans also apply to this tenant.'}
+            </Pager>
           </>
         )}
       </Loaded>
@@ -146,9 +148,7 @@ function BanDialog({ tenant, onClose }: { tenant: string | null; onClose(): void
   const [reason, setReason] = useState('')
   const save = async () => {
     const body = { reason, seconds: seconds === '' ? null : Number(seconds) }
-    if (tenant === null) await call('PUT /bans/{kind}/{value}', { params: { kind, value }, body })
-    else await call('PUT /tenants/{tenant}/bans/{kind}/{value}', { params: { tenant, kind, value }, body })
-    toast('Ban created')
+    await addBan({ scope: tenant, params: { kind, value }, body }, 'Ban created')
   }
   return (
     <FormDialog

@@ -2,7 +2,8 @@ import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { call, can } from '../../api/index.ts'
 import { plural } from '../../format.ts'
-import { Button, confirmAction, FormDialog, Select, Text, TextField, toast } from '../../ui/index.ts'
+import { Button, confirmAction, FormDialog, Select, Text, TextField } from '../../ui/index.ts'
+import { addBan } from '../bans/ban.tsx'
 import type { ClientKey, Session } from './session.tsx'
 
 interface ActionProps {
@@ -85,8 +86,7 @@ function BanDialog({ of: { tenant, client }, session, onClose }: ActionProps & {
   ] as const
   const ban = async () => {
     const body = { reason, seconds: seconds === '' ? null : Number(seconds) }
-    await call('PUT /tenants/{tenant}/bans/{kind}/{value}', { params: { tenant, kind, value: values[kind] }, body })
-    toast('Ban added. Remove it under Users.')
+    await addBan({ scope: tenant, params: { kind, value: values[kind] }, body }, 'Ban added. Remove it under Users.')
   }
   return (
     <FormDialog title="Ban this client?" action="Ban" danger onSubmit={ban} onClose={onClose}>

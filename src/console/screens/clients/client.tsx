@@ -18,6 +18,7 @@ import {
   Text,
   Time,
 } from '../../ui/index.ts'
+import { BanNotices } from '../bans/ban.tsx'
 import { Trace } from '../diagnostics/trace.tsx'
 import { eventColumns } from '../events/event-table.tsx'
 import { Elapsed, useLastSeen } from '../presence/index.tsx'
@@ -52,6 +53,7 @@ export function ClientPage({ client }: { client: string }): VNode {
         {({ silent }) => (
           <>
             <SilentNodes nodes={silent} />
+            {session?.state !== 'online' && <BanNotices {...of} user={session?.user} address={session?.address} />}
             {session?.state !== 'online' && <Absence of={of} hasSession={session !== undefined} />}
             {session?.backpressure && <Backpressure {...session.backpressure} />}
             {session && <Summary session={session} rate={rate} />}
@@ -254,7 +256,7 @@ function ClientEvents({ of: { tenant, client } }: { of: ClientKey }): VNode {
               columns={eventColumns({ client: false, tenant: false })}
               empty={empty}
             />
-            <Pager next={next} />
+            <Pager rows={events} next={next} />
           </>
         )}
       </Loaded>
@@ -274,5 +276,13 @@ function Queue({ of, session }: { of: ClientKey; session: Session }): VNode {
     )
   }
   const params = { tenant: of.tenant, queue: of.client }
-  return <QueuedMessages of={{ params, query: { kind: 'session' } }} total={session.queuedMessages} />
+  return (
+    <>
+      <p>
+        <a href={href(['queues', of.client], { kind: 'session' })}>Open the queue’s page</a> to see its limits and
+        rates, or to purge it.
+      </p>
+      <QueuedMessages of={{ params, query: { kind: 'session' } }} total={session.queuedMessages} />
+    </>
+  )
 }

@@ -84,7 +84,7 @@ export function SessionList(): VNode {
               onSort={(by) => refine({ sort: by === 'client' ? null : by })}
               empty={emptyOf(next)}
             />
-            <Pager next={next}>
+            <Pager rows={sessions} next={next}>
               {sessions.length > 0 && (
                 <>
                   {plural(sessions.length, 'client')} {ranking?.[0] ?? (next === null && !after ? '' : 'on this page')}

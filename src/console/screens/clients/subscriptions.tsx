@@ -83,7 +83,7 @@ export function Subscriptions({ of }: { of: ClientKey }): VNode {
                 </Empty>
               }
             />
-            <Pager next={next} />
+            <Pager rows={subscriptions} next={next} />
           </>
         )}
       </Loaded>

@@ -56,7 +56,7 @@ export function NodePage({ id, overview }: { id: string; overview: Resource<Over
 
 function NodeDetails({ node }: { node: ClusterNode }): VNode {
   const { id, health, vitals, store } = node
-  const member = usePoll('GET /members/{id}', health && { params: { id } }, { everyMs: null })
+  const member = usePoll('GET /members/{id}', health && { params: { id } })
   return (
     <>
       {node.error !== null && (

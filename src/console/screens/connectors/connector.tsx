@@ -19,6 +19,7 @@ import {
   Table,
   Text,
   Time,
+  toast,
 } from '../../ui/index.ts'
 import { DeadLetters } from '../dead-letters/dead-letters.tsx'
 import { type Connector, isFailing, PauseButton, State } from './status.tsx'
@@ -43,7 +44,10 @@ export function ConnectorPage({ name }: { name: string }): VNode {
   const [tested, setTested] = useState<Tested | null>(null)
   const test = async () => {
     setTested(null)
-    setTested(await call('POST /tenants/{tenant}/connectors/{name}/test', { params, body: {} }))
+    const result = await call('POST /tenants/{tenant}/connectors/{name}/test', { params, body: {} })
+    // A success that stayed on the page would contradict a later outage.
+    if (result.ok) toast(`The test passed. Node ${result.node} reached the external system.`)
+    else setTested({ ...result, at: Date.now() })
   }
   const connector = loaded.data
   const actions = connector && (
@@ -82,7 +86,7 @@ export function ConnectorPage({ name }: { name: string }): VNode {
       }
       back={{ href: href(['connectors']), label: 'Connectors' }}
     >
-      {tested && <TestResult {...tested} />}
+      {connector && tested && <TestResult {...tested} />}
       <Loaded resource={loaded}>
         {(data) => (
           <>

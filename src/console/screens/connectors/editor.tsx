@@ -2,7 +2,21 @@ import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
 import { call, useLoad, useTenant } from '../../api/index.ts'
 import { href, navigate, setQuery, useRoute } from '../../router.ts'
-import { Button, Card, Form, Loaded, Notice, Page, Segmented, Select, Text, TextField, toast } from '../../ui/index.ts'
+import {
+  Button,
+  Card,
+  Form,
+  Loaded,
+  Notice,
+  Page,
+  Segmented,
+  Select,
+  Text,
+  TextField,
+  toast,
+  useDraft,
+  useLeaveWarning,
+} from '../../ui/index.ts'
 import { type Definition, type Kind, parseDefinition, withoutBlanks } from './definition.ts'
 import { DefinitionFields } from './fields.tsx'
 import type { Connector } from './status.tsx'
@@ -41,28 +55,38 @@ export function EditorPage({ name }: { name: string | null }): VNode {
   )
 }
 
-function Editor({ types, stored, backHref }: { types: Kind[]; stored: Connector | null; backHref: string }): VNode {
-  const tenant = useTenant()
+/** The definition that is being edited, in the form or as JSON. */
+function useDefinition(types: Kind[], stored: Connector | null) {
   const wanted = useRoute().query.new
   const kind = types.find((each) => each.type === (stored?.type ?? wanted)) ?? types[0]!
   const { type } = kind
-  const [name, setName] = useState(stored?.name ?? '')
-  // Keep a separate draft for each connector type, so that switching the type does not discard the user's input.
-  const [drafts, setDrafts] = useState<Readonly<Record<string, Definition>>>({})
-  const definition = drafts[type] ?? stored?.definition ?? { type, out: [{}] }
-  /**
-   * The user can edit a connector's definition in a form or as JSON. This is the JSON text, or null while the form is
-   * shown.
-   */
+  /** The JSON text, or null while the form is shown. */
   const [json, setJson] = useState<string | null>(null)
+  // A new connector has a separate draft for each type, so that switching the type does not discard the user's input.
+  const [drafts, setDrafts] = useState<Readonly<Record<string, Definition>>>({})
+  const edit = useDraft<Definition>('connector', stored?.definition ?? {}, (merged) => {
+    if (json !== null) setJson(JSON.stringify(merged, null, 2))
+  })
+  const definition = stored === null ? (drafts[type] ?? { type, out: [{}] }) : edit.draft
+  const hasNewJson = json !== null && json !== JSON.stringify(withoutBlanks(definition), null, 2)
+  const allowLeaving = useLeaveWarning(edit.isChanged || hasNewJson || Object.keys(drafts).length > 0)
+  const setDefinition = (next: Definition) =>
+    stored === null ? setDrafts({ ...drafts, [next.type as string]: next }) : edit.setDraft(next)
+  const read = () =>
+    json === null ? withoutBlanks(definition) : parseDefinition(json, stored ? [type] : types.map((each) => each.type))
+  return { kind, definition, setDefinition, json, setJson, read, edit, allowLeaving }
+}
+
+function Editor({ types, stored, backHref }: { types: Kind[]; stored: Connector | null; backHref: string }): VNode {
+  const tenant = useTenant()
+  const { kind, definition, setDefinition, json, setJson, read, edit, allowLeaving } = useDefinition(types, stored)
+  const { type } = kind
+  const [name, setName] = useState(stored?.name ?? '')
   const [problem, setProblem] = useState<Error | null>(null)
   const [test, setTest] = useState<{ of: string; result: Tested } | null>(null)
   const content = json ?? JSON.stringify(definition)
   const tested = test?.of === content ? test.result : null
 
-  const setDefinition = (next: Definition) => setDrafts({ ...drafts, [next.type as string]: next })
-  const read = () =>
-    json === null ? withoutBlanks(definition) : parseDefinition(json, stored ? [type] : types.map((each) => each.type))
   /** Runs an action of the editor. If it throws, the form shows the error. */
   const attempt = async (step: () => unknown) => {
     setProblem(null)
@@ -85,14 +109,23 @@ function Editor({ types, stored, backHref }: { types: Kind[]; stored: Connector 
       params: { tenant, name },
       body: { definition: read() },
     })
-    setTest({ of: content, result })
+    setTest({ of: content, result: { ...result, at: Date.now() } })
     return result
   }
   const save = async () => {
+    const readStored = async () => {
+      const current = await call('GET /tenants/{tenant}/connectors/{name}', { params: { tenant, name } })
+      return { draft: current.definition, version: current.version }
+    }
     // Test the connector before saving it. If the test fails, the user can submit again to save anyway, because the
     // external system may be down only temporarily.
-    if (tested === null && !(await runTest()).ok) return
-    await (stored === null ? create : update)(tenant, name, read())
+    const write = async (version: number | null) => {
+      if (tested === null && !(await runTest()).ok) return false
+      await (version === null ? create(tenant, name, read()) : update(tenant, name, read(), version))
+      return true
+    }
+    if (!(await (stored === null ? write(null) : edit.save(readStored, write, read())))) return
+    allowLeaving()
     navigate(['connectors', name])
   }
 
@@ -103,7 +136,7 @@ function Editor({ types, stored, backHref }: { types: Kind[]; stored: Connector 
         {tested?.ok === false ? `${stored ? 'Save' : 'Create'} anyway` : `Test and ${verb}`}
       </Button>
       <Button onClick={() => attempt(runTest)}>Test only</Button>
-      <a class="button ghost" href={backHref}>
+      <a class="button ghost" href={backHref} onClick={allowLeaving}>
         Cancel
       </a>
     </>
@@ -163,6 +196,7 @@ function Editor({ types, stored, backHref }: { types: Kind[]; stored: Connector 
           )}
         </Card>
         {json === null && <DefinitionFields key={type} kind={kind} definition={definition} onChange={setDefinition} />}
+        {edit.notice}
         {tested && <TestResult {...tested} />}
       </Form>
     </div>
@@ -174,8 +208,8 @@ async function create(tenant: string, name: string, definition: Definition): Pro
   toast('Connector created')
 }
 
-async function update(tenant: string, name: string, definition: Definition): Promise<void> {
-  const request = { params: { tenant, name }, body: { definition } }
+async function update(tenant: string, name: string, definition: Definition, version: number): Promise<void> {
+  const request = { params: { tenant, name }, body: { definition, version } }
   const { warnings } = await call('PUT /tenants/{tenant}/connectors/{name}', request)
   toast('Connector saved')
   if (warnings.length > 0) toast(`${warnings.join('. ')}.`, 'bad')

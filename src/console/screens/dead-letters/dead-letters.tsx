@@ -18,6 +18,7 @@ import {
   Time,
   toast,
 } from '../../ui/index.ts'
+import { inConsoleWords } from '../../wording.ts'
 import { MessageView, Preview } from '../topics/payload.tsx'
 
 type DeadLetter = DeadLetterPage['deadLetters'][number]
@@ -97,7 +98,7 @@ export function DeadLetters({ tenant, name = '', ...props }: Props): VNode {
   const actions = mayEdit && total > 0 && (
     <>
       <Button onClick={() => retry(owner, null)}>Retry all</Button>
-      <Button onClick={() => confirmPurge(owner, total)}>Delete all</Button>
+      <Button onClick={() => confirmPurge(owner, page.data!)}>Delete all</Button>
     </>
   )
   const description = `${props.description}${payload ? '' : ' Payloads need the role publish.'}`
@@ -114,7 +115,7 @@ export function DeadLetters({ tenant, name = '', ...props }: Props): VNode {
               columns={columns}
               empty={empty}
             />
-            <Pager next={next} param="deadLettersAfter">
+            <Pager rows={deadLetters} next={next} param="deadLettersAfter">
               {total > 0 && `${plural(total, 'dead letter')} in total`}
             </Pager>
           </>
@@ -134,7 +135,7 @@ async function retry({ path, params }: Owner, sequence: number | null): Promise<
     sequence === null
       ? await call(`POST ${path}/retry`, { params })
       : await call(`POST ${path}/{sequence}/retry`, { params: { ...params, sequence: String(sequence) } })
-  toast([`Retried ${plural(retried, 'dead letter')}.`, ...warnings].join(' '))
+  toast([`Retried ${plural(retried, 'dead letter')}.`, ...warnings.map(inConsoleWords)].join(' '))
   refreshAll()
 }
 
@@ -148,13 +149,13 @@ function confirmDelete({ path, params }: Owner, sequence: number): void {
   })
 }
 
-function confirmPurge({ path, params }: Owner, total: number): void {
+function confirmPurge({ path, params }: Owner, { total, purgeMark: upTo }: DeadLetterPage): void {
   confirmAction({
     title: 'Delete all dead letters?',
     message: `This deletes ${plural(total, 'dead letter')}. It cannot be undone.`,
     action: 'Delete dead letters',
     typed: 'delete',
-    run: () => call(`POST ${path}/purge`, { params }),
+    run: () => call(`POST ${path}/purge`, { params, query: { upTo } }),
     done: 'Dead letters deleted',
   })
 }

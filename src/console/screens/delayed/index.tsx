@@ -131,7 +131,9 @@ function PendingList(): VNode {
                 )
               }
             />
-            <Pager next={next}>{usage && describeUsage(usage)}</Pager>
+            <Pager rows={messages} next={next}>
+              {usage && describeUsage(usage)}
+            </Pager>
           </>
         )}
       </Loaded>

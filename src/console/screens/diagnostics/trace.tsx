@@ -9,6 +9,7 @@ import {
   type Column,
   Empty,
   Loaded,
+  Loading,
   Notice,
   SilentNodes,
   Table,
@@ -50,29 +51,36 @@ const COLUMNS: Column<Row>[] = [
 ]
 
 /**
- * Shows the running diagnostic trace of a client. The trace may have been started elsewhere, or before the page was
- * reloaded.
+ * Shows the latest diagnostic trace of a client, for as long as the nodes keep it. The trace may have been started
+ * elsewhere, or before the page was reloaded.
  */
 export function Trace({ of: { tenant, client } }: { of: ClientKey }): VNode {
   const traces = usePoll('GET /tenants/{tenant}/traces', { params: { tenant } })
-  const running = traces.data?.traces.findLast(
-    (each) =>
-      each.client === client && each.topic === null && each.address === null && Date.parse(each.until) > Date.now(),
+  const latest = traces.data?.traces.findLast(
+    (each) => each.client === client && each.topic === null && each.address === null,
   )
-  // Remember the id of the last trace, so that its events stay on the page after the trace has ended.
+  const running = latest?.recording ? latest : undefined
+  // Remember the id of the last trace, so that its events stay on the page after the nodes have discarded them.
   const [shown, setShown] = useState<string | null>(null)
-  if (running !== undefined && running.id !== shown) setShown(running.id)
+  if (latest !== undefined && latest.id !== shown) setShown(latest.id)
   const start = async () => {
     await call('POST /tenants/{tenant}/traces', { params: { tenant }, body: { client, seconds: TRACE_SECONDS } })
+    // A node keeps only a few traces. The previous one expires by itself if this fails.
+    if (latest)
+      await call('DELETE /tenants/{tenant}/traces/{id}', { params: { tenant, id: latest.id } }).catch(() => {})
     refreshAll()
   }
   const stop = async () => {
-    await call('DELETE /tenants/{tenant}/traces/{id}', { params: { tenant, id: running!.id } })
+    await call('POST /tenants/{tenant}/traces/{id}/stop', { params: { tenant, id: running!.id } })
     refreshAll()
   }
   const description = running ? (
     <>
       Recording. It ends <Time at={running.until} />.
+    </>
+  ) : latest ? (
+    <>
+      It ended <Time at={latest.until} />. The nodes keep its events for five minutes.
     </>
   ) : (
     'Shows every publish, delivery, acknowledgement and drop of this client, on any node.'
@@ -108,7 +116,7 @@ function TraceEvents({ tenant, id, isRunning }: { tenant: string; id: string; is
   const [frozen, setFrozen] = useState<Row[] | null>(null)
   const { state } = useStream(
     'GET /tenants/{tenant}/traces/{id}/events',
-    isRunning ? { params: { tenant, id } } : null,
+    { params: { tenant, id } },
     (events) =>
       setLog((before) => {
         let { total, lost, silent } = before
@@ -128,6 +136,8 @@ function TraceEvents({ tenant, id, isRunning }: { tenant: string; id: string; is
     <Empty icon="overview" title="Waiting for events">
       They appear as soon as the client connects, publishes or receives a message.
     </Empty>
+  ) : state !== 'ended' ? (
+    <Loading />
   ) : (
     <Empty title="The trace ended without events">Start another one while the client is active.</Empty>
   )

@@ -159,7 +159,7 @@ function RecentEvents({ tenant }: { tenant: string | null }): VNode {
               columns={eventColumns({ client: true, tenant: tenant === null })}
               empty={empty}
             />
-            <Pager next={next}>
+            <Pager rows={events} next={next}>
               Nodes keep their latest events in memory. Connects and subscriptions are recorded only while events are
               being viewed.
             </Pager>

@@ -32,7 +32,7 @@ export function NodeEvents(): VNode {
         {({ events, next }) => (
           <>
             <Table label="Node events" rows={events} rowKey={({ id }) => id} columns={COLUMNS} empty={empty} />
-            <Pager next={next} />
+            <Pager rows={events} next={next} />
           </>
         )}
       </Loaded>

@@ -51,7 +51,7 @@ export function GroupPage({ name }: { name: string }): VNode {
                   path="/tenants/{tenant}/declared-groups/{name}/dead-letters"
                   tenant={group.tenant}
                   name={group.name}
-                  description="Messages that have used up their attempts. Later jobs have overtaken them, so a retry runs them out of order. Where order matters most, set the attempts to 0 (--attempts 0)."
+                  description="Messages that have used up their attempts. Later jobs have overtaken them, so a retry runs them out of order. Where order matters most, set the attempts to 0."
                 />
               </>
             )}

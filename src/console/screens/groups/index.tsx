@@ -63,7 +63,7 @@ function GroupList(): VNode {
                 columns={COLUMNS}
                 empty={empty}
               />
-              <Pager next={next} />
+              <Pager rows={groups} next={next} />
             </>
           )}
         </Loaded>

@@ -157,7 +157,7 @@ function States({ tenant }: { tenant: string }): VNode {
                 })}
                 onSort={() => sortBy(sort === 'longest-offline' ? 'recently-offline' : 'longest-offline')}
               />
-              <Pager next={next}>
+              <Pager rows={clients} next={next}>
                 {clients.length > 0 &&
                   `${plural(clients.length, 'client')}${next || after ? ' on this page' : ''}. ${scan ? describeScan(scan) : ''}`}
               </Pager>

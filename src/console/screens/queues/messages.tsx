@@ -103,7 +103,9 @@ export function QueuedMessages({ of, total }: { of: QueueKey; total: number | nu
               columns={columns}
               empty={empty}
             />
-            <Pager next={next}>{!!total && `${plural(total, 'message')} in total`}</Pager>
+            <Pager rows={messages} next={next}>
+              {!!total && `${plural(total, 'message')} in total`}
+            </Pager>
           </>
         )}
       </Loaded>

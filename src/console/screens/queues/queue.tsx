@@ -24,7 +24,8 @@ import { Fill, formatExpiry, formatOldest, type Queue, type QueueKey } from './c
 import { QueuedMessages } from './messages.tsx'
 import { ProblemNotices } from './problems.tsx'
 
-type Member = Result<'GET /tenants/{tenant}/queues/{queue}'>['members'][number]
+type Details = Result<'GET /tenants/{tenant}/queues/{queue}'>
+type Member = Details['members'][number]
 
 const MEMBER_COLUMNS: Column<Member>[] = [
   { header: 'Client', cell: ({ client }) => <ClientLink client={client} /> },
@@ -134,19 +135,20 @@ export function Statistics({ queue }: { queue: Queue }): VNode {
   )
 }
 
-function confirmPurge(of: QueueKey, { name, messages }: Queue): void {
+function confirmPurge(of: QueueKey, { name, messages, purgeMark }: Details): void {
   confirmAction({
     title: 'Purge this queue?',
     message: (
       <>
-        <Text mono value={name} /> has {plural(messages, 'message')}. All are deleted, and the consumers that hold some
-        are disconnected. Subscriptions are kept.
+        <Text mono value={name} /> has {plural(messages, 'message')}. They are deleted, and the consumers that hold some
+        are disconnected. Subscriptions, and messages that arrive from now on, are kept.
       </>
     ),
     action: 'Purge queue',
     typed: 'purge',
     run: async () => {
-      const { purged } = await call('POST /tenants/{tenant}/queues/{queue}/purge', of)
+      const query = { ...of.query, upTo: purgeMark }
+      const { purged } = await call('POST /tenants/{tenant}/queues/{queue}/purge', { ...of, query })
       toast(`Purged ${plural(purged, 'message')}`)
     },
   })

@@ -75,7 +75,7 @@ export function RangeMap({ overview, children }: { overview: Overview; children:
               ) : (
                 <RangeTable ranges={ranges} nodes={nodes} changes={changes} />
               )}
-              <Pager next={next} />
+              <Pager rows={ranges} next={next} />
             </>
           )}
         </Loaded>

@@ -1,6 +1,6 @@
 import type { VNode } from 'preact'
 import { useLayoutEffect, useState } from 'preact/hooks'
-import { call, can, type Resource, refreshAll, useTenant } from '../../api/index.ts'
+import { call, can, type Resource, refreshAll, useTenant, withCurrentVersion } from '../../api/index.ts'
 import { formatCount } from '../../format.ts'
 import { href, navigate, useRoute } from '../../router.ts'
 import {
@@ -16,6 +16,8 @@ import {
   SilentNodes,
   Text,
   toast,
+  useDraft,
+  useLeaveWarning,
 } from '../../ui/index.ts'
 import { DeadLetters } from '../dead-letters/dead-letters.tsx'
 import { Help, RuleFields } from './fields.tsx'
@@ -108,17 +110,13 @@ function Editor({ opened, list }: { opened: Rule | null; list: RuleList }): VNod
   const isNew = opened === null
   const starter = STARTERS.find(({ rule }) => rule.name === query.new)?.rule
   const [initial] = useState(() => draftOf(opened ?? { ...starter, ...(query.filter && { filter: query.filter }) }))
-  const [draft, setDraft] = useState(initial)
-  /** The stored rule that saving may replace. It is null if there is none. */
-  const [base, setBase] = useState(opened)
+  const { draft, setDraft, isChanged, save: saveDraft, notice } = useDraft('rule', initial)
+  const allowLeaving = useLeaveWarning(isChanged)
   const [before, setBefore] = useState('')
   const [problem, setProblem] = useState<{ error: Error; position: number } | null>(null)
   const own: Rule[] = list.rules.filter(({ source }) => source === 'api').map(({ rule }) => rule)
   const name = draft.name || 'draft'
   const storedIn = ({ rules }: RuleList) => rules.find(({ rule }) => rule.name === name)?.rule ?? null
-  const isBase = (rule: Rule | null) => JSON.stringify(rule) === JSON.stringify(base)
-  const stored = storedIn(list)
-  const hasConflict = !isNew && !isBase(stored)
   const place = own.some((rule) => rule.name === before) ? before : ''
 
   // The form has focused the field with the mistake. Select the character at the mistake's position.
@@ -147,15 +145,20 @@ function Editor({ opened, list }: { opened: Rule | null; list: RuleList }): VNod
     return at < 0 ? [...own, rule] : own.toSpliced(at, isNew ? 0 : 1, rule)
   }
   const save = async () => {
-    // The version covers all rules of the tenant. Take the current one, unless this rule itself has changed.
-    const current = await call('GET /tenants/{tenant}/rules', { params: { tenant } })
-    const body = read(current)
-    if (!isBase(storedIn(current))) {
-      refreshAll()
-      throw new Error('Nothing was saved, because someone else has changed this rule. Choose which version to keep.')
+    const params = { tenant, name }
+    const readList = () => call('GET /tenants/{tenant}/rules', { params: { tenant } })
+    const write = (version: number, body: Rule) =>
+      call('PUT /tenants/{tenant}/rules/{name}', { params, query: { version, before: place || null }, body })
+    if (isNew)
+      return await withCurrentVersion(() => readList().then((current) => write(current.version, read(current))))
+    // The version covers all rules of the tenant, but only a change of this one is a conflict.
+    const readStored = async () => {
+      const current = await readList()
+      const stored = storedIn(current)
+      return { draft: stored && draftOf(stored), version: current.version }
     }
-    const query = { version: current.version, before: place || null }
-    await call('PUT /tenants/{tenant}/rules/{name}', { params: { tenant, name }, query, body })
+    const body = read(list)
+    return await saveDraft(readStored, (version) => write(version, body))
   }
   const submit = async () => {
     try {
@@ -165,12 +168,9 @@ function Editor({ opened, list }: { opened: Rule | null; list: RuleList }): VNod
       throw error
     }
     toast(isNew ? 'Rule created' : 'Rule saved')
+    allowLeaving()
     navigate(['rules'])
     refreshAll()
-  }
-  const resolve = (kept: Rule | null) => {
-    setBase(stored)
-    if (kept !== null) setDraft(draftOf(kept))
   }
 
   const footer = (
@@ -178,7 +178,7 @@ function Editor({ opened, list }: { opened: Rule | null; list: RuleList }): VNod
       <Button submit variant="primary">
         {isNew ? 'Create rule' : 'Save rule'}
       </Button>
-      <a class="button ghost" href={href(['rules'])}>
+      <a class="button ghost" href={href(['rules'])} onClick={allowLeaving}>
         Cancel
       </a>
     </>
@@ -208,23 +208,7 @@ function Editor({ opened, list }: { opened: Rule | null; list: RuleList }): VNod
           <RuleFields draft={draft} isNew={isNew} onChange={setDraft}>
             {position}
           </RuleFields>
-          {hasConflict && (
-            <Notice tone="warn" title={`Someone else has ${stored === null ? 'deleted' : 'changed'} this rule.`}>
-              <div class="stack">
-                {stored && <Definition rule={stored} />}
-                <div class="row">
-                  {stored && (
-                    <Button small onClick={() => resolve(stored)}>
-                      Use their version
-                    </Button>
-                  )}
-                  <Button small onClick={() => resolve(null)}>
-                    Keep my version
-                  </Button>
-                </div>
-              </div>
-            </Notice>
-          )}
+          {notice}
         </Form>
         <TestPanel
           name={name}

@@ -1,6 +1,7 @@
 import type { VNode } from 'preact'
-import { ApiError, call, can, type Resource, type Result, usePoll, useTenant } from '../../api/index.ts'
+import { call, can, type Resource, type Result, usePoll, useTenant, withCurrentVersion } from '../../api/index.ts'
 import { formatCount } from '../../format.ts'
+import { isSame } from '../../merge.ts'
 import { href, useRoute } from '../../router.ts'
 import {
   Badge,
@@ -130,32 +131,47 @@ function NoRules(): VNode {
   )
 }
 
-/** Each change carries the version of the list on the screen, so it fails if another user has changed the list. */
+type Saved = Pick<Result<typeof PUT>, 'version' | 'names'>
+
+/** The latest change from the list. The next one waits for it, because each gives the rules a new version. */
+let latestChange: Promise<unknown> = Promise.resolve()
+
+/** Each action applies to the rule as it is stored, and so undoes no change that the screen does not show yet. */
 function Actions({ rule, list }: { rule: Entry['rule']; list: Resource<RuleList> }): VNode {
   const { name } = rule
-  const params = { tenant: useTenant(), name }
-  const { rules, version } = list.data!
-  const movable = rules.filter(({ source }) => source === 'api').map((entry) => entry.rule.name)
+  const tenant = useTenant()
+  const params = { tenant, name }
+  const movable = list.data!.rules.filter(({ source }) => source === 'api').map((entry) => entry.rule.name)
   const [before, after] = [-1, 1].map((step) => movable[movable.indexOf(name) + step])
-  const apply = async (request: Promise<Pick<Result<typeof PUT>, 'version' | 'names'>>, changed: Entry['rule']) => {
-    const saved = await request.catch((error: Error) => {
-      if (!(error instanceof ApiError && error.status === 409)) throw error
-      list.refresh()
-      throw new Error('Someone else has changed the rules, so nothing was saved. Check the list and try again.')
-    })
-    // Show the result before the next poll, so that a second click carries the new version.
-    const entries = rules.map((entry) => (entry.rule === rule ? { ...entry, rule: changed } : entry))
-    const ordered = saved.names.flatMap((each) => entries.filter((entry) => entry.rule.name === each))
-    list.replace({ ...list.data!, version: saved.version, rules: ordered })
+  const apply = (write: (stored: Entry['rule'], version: number) => Promise<Saved>, fields = {}) => {
+    const attempt = async () => {
+      const current = await call('GET /tenants/{tenant}/rules', { params: { tenant } })
+      const stored = current.rules.find((entry) => entry.rule.name === name)?.rule
+      if (stored === undefined) throw new Error('Someone else has deleted this rule.')
+      const changed = { ...stored, ...fields }
+      const { version, names } = await write(changed, current.version)
+      const entries = current.rules.map((entry) => (entry.rule === stored ? { ...entry, rule: changed } : entry))
+      const rules = names.flatMap((each) => entries.filter((entry) => entry.rule.name === each))
+      list.replace({ ...current, version, rules })
+    }
+    const run = () => withCurrentVersion(attempt)
+    latestChange = latestChange.then(run, run)
+    return latestChange
   }
-  const put = (body: Entry['rule'], place: { before?: string | undefined; after?: string | undefined } = {}) =>
-    apply(call(PUT, { params, query: { version, ...place }, body }), body)
+  const put = (
+    fields: { enabled?: boolean },
+    place: { before?: string | undefined; after?: string | undefined } = {},
+  ) => apply((body, version) => call(PUT, { params, query: { version, ...place }, body }), fields)
+  const deleteIfShown = async (stored: Entry['rule'], version: number) => {
+    if (!isSame(stored, rule)) throw new Error('Nothing was deleted, because someone else has changed this rule.')
+    return await call('DELETE /tenants/{tenant}/rules/{name}', { params, query: { version } })
+  }
   const remove = () =>
     confirmAction({
       title: `Delete ${name}?`,
       message: 'Its definition and counters are lost. To keep them, disable the rule instead.',
       action: 'Delete rule',
-      run: () => apply(call('DELETE /tenants/{tenant}/rules/{name}', { params, query: { version } }), rule),
+      run: () => apply(deleteIfShown),
       done: 'Rule deleted',
     })
   const enabled = rule.enabled
@@ -163,19 +179,13 @@ function Actions({ rule, list }: { rule: Entry['rule']; list: Resource<RuleList>
   const quiet = { small: true, variant: 'ghost' } as const
   return (
     <div class="rules-actions">
-      <Button {...quiet} icon="up" label={`Move ${name} up`} disabled={!before} onClick={() => put(rule, { before })} />
-      <Button
-        {...quiet}
-        icon="down"
-        label={`Move ${name} down`}
-        disabled={!after}
-        onClick={() => put(rule, { after })}
-      />
+      <Button {...quiet} icon="up" label={`Move ${name} up`} disabled={!before} onClick={() => put({}, { before })} />
+      <Button {...quiet} icon="down" label={`Move ${name} down`} disabled={!after} onClick={() => put({}, { after })} />
       <Button
         small
         icon={enabled ? 'pause' : 'play'}
         label={`${verb} ${name}`}
-        onClick={() => put({ ...rule, enabled: !enabled })}
+        onClick={() => put({ enabled: !enabled })}
       >
         <span class="wide">{verb}</span>
       </Button>

@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks'
 import { NO_SIZE_LIMIT } from '../../../domain/stream-size-limit.ts'
 import { call, useTenant } from '../../api/index.ts'
 import { formatBytes, plural } from '../../format.ts'
-import { confirmAction, FormDialog, naming, Select, Text, TextField, toast } from '../../ui/index.ts'
+import { confirmAction, FormDialog, naming, Select, Text, TextField, toast, useDraft } from '../../ui/index.ts'
 import type { Stream } from './common.tsx'
 
 /** The factor of each unit, largest first. */
@@ -14,10 +14,8 @@ const AGE_UNITS: Units = { days: 86_400_000, hours: 3_600_000, minutes: 60_000, 
 const SIZE_UNITS: Units = { TiB: 1024 ** 4, GiB: 1024 ** 3, MiB: 1024 ** 2, KiB: 1024 }
 const DEFAULTS = { retentionMs: 7 * AGE_UNITS.days!, retentionBytes: NO_SIZE_LIMIT }
 
-interface Quantity {
-  amount: string
-  unit: string
-}
+/** A list, so that a merge never combines one user's amount with another's unit. */
+type Quantity = readonly [amount: string, unit: string]
 
 interface Draft {
   filters: string
@@ -29,7 +27,7 @@ type Options = Pick<Stream, 'filters' | 'retentionMs' | 'retentionBytes'>
 
 function draftOf({ filters, retentionMs, retentionBytes }: Options): Draft {
   const age = quantityOf(retentionMs, AGE_UNITS)
-  const size = retentionBytes < NO_SIZE_LIMIT ? quantityOf(retentionBytes, SIZE_UNITS) : { amount: '', unit: 'GiB' }
+  const size = retentionBytes < NO_SIZE_LIMIT ? quantityOf(retentionBytes, SIZE_UNITS) : (['', 'GiB'] as const)
   return { filters: filters.join('\n'), age, size }
 }
 
@@ -37,18 +35,18 @@ function draftOf({ filters, retentionMs, retentionBytes }: Options): Draft {
 function quantityOf(value: number, units: Units): Quantity {
   const names = Object.keys(units)
   const unit = names.find((each) => value % units[each]! === 0) ?? names.at(-1)!
-  return { amount: String(value / units[unit]!), unit }
+  return [String(value / units[unit]!), unit]
 }
 
 function optionsOf({ filters, age, size }: Draft): Options {
-  const numberOf = (key: string, { amount, unit }: Quantity, units: Units) => {
+  const numberOf = (key: string, [amount, unit]: Quantity, units: Units) => {
     if (!(Number(amount) > 0)) throw new Error(`${key}: must be a number above 0, such as 7 or 1.5`)
     return Math.round(Number(amount) * units[unit]!)
   }
   return {
     filters: filters.split('\n').filter((line) => line.trim() !== ''),
     retentionMs: numberOf('retentionMs', age, AGE_UNITS),
-    retentionBytes: size.amount.trim() === '' ? NO_SIZE_LIMIT : numberOf('retentionBytes', size, SIZE_UNITS),
+    retentionBytes: size[0].trim() === '' ? NO_SIZE_LIMIT : numberOf('retentionBytes', size, SIZE_UNITS),
   }
 }
 
@@ -98,10 +96,15 @@ export function CreateDialog({ name: proposed = '', filter = '', onCreated, onCl
 }
 
 export function EditDialog({ stream, onClose }: { stream: Stream; onClose(): void }): VNode {
-  const [draft, setDraft] = useState(draftOf(stream))
+  const { draft, setDraft, save: saveDraft, notice } = useDraft('stream', draftOf(stream))
   const { tenant, name } = stream
-  const save = async () => {
-    const input = { params: { tenant, name }, body: optionsOf(draft) }
+  const params = { tenant, name }
+  const read = async () => {
+    const stored = await call('GET /tenants/{tenant}/streams/{name}', { params })
+    return { draft: draftOf(stored), version: stored.version }
+  }
+  const write = async (version: number) => {
+    const input = { params, body: { ...optionsOf(draft), version } }
     const run = () => call('PUT /tenants/{tenant}/streams/{name}', input)
     const { expiring } = await call('PUT /tenants/{tenant}/streams/{name}', { ...input, query: { dryRun: true } })
     if (expiring.messages === 0) return void (await run().then(() => toast('Stream saved')))
@@ -119,16 +122,17 @@ export function EditDialog({ stream, onClose }: { stream: Stream; onClose(): voi
     </>
   )
   return (
-    <FormDialog title={title} action="Save" onSubmit={save} onClose={onClose}>
+    <FormDialog title={title} action="Save" onSubmit={() => saveDraft(read, write)} onClose={onClose}>
       <Fields draft={draft} onChange={setDraft} />
+      {notice}
     </FormDialog>
   )
 }
 
 function Fields({ draft, onChange }: { draft: Draft; onChange(draft: Draft): void }): VNode {
   const quantity = (key: 'age' | 'size', label: string, units: Units, errors: RegExp) => {
-    const change = (part: Partial<Quantity>) => onChange({ ...draft, [key]: { ...draft[key], ...part } })
-    const { amount, unit } = draft[key]
+    const change = (...next: Quantity) => onChange({ ...draft, [key]: next })
+    const [amount, unit] = draft[key]
     return (
       <div class="fields">
         <TextField
@@ -137,13 +141,13 @@ function Fields({ draft, onChange }: { draft: Draft; onChange(draft: Draft): voi
           placeholder={key === 'size' ? 'No limit' : ''}
           errors={errors}
           value={amount}
-          onChange={(amount) => change({ amount })}
+          onChange={(amount) => change(amount, unit)}
         />
         <Select
           label={`Unit of ${key}`}
           options={Object.keys(units)}
           value={unit}
-          onChange={(unit) => change({ unit })}
+          onChange={(unit) => change(amount, unit)}
         />
       </div>
     )

@@ -88,7 +88,7 @@ function StreamList(): VNode {
                   </Empty>
                 }
               />
-              <Pager next={next} />
+              <Pager rows={streams} next={next} />
             </>
           )}
         </Loaded>

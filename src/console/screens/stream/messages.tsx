@@ -87,7 +87,7 @@ export function StoredMessages({ selection, zone, pageSize, withTopic }: StoredM
               )
             }
           />
-          <Pager next={next} />
+          <Pager rows={messages} next={next} />
         </>
       )}
     </Loaded>

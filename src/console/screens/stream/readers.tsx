@@ -82,7 +82,7 @@ export function Readers({ stream: { tenant, name } }: { stream: Stream }): VNode
                 )
               }
             />
-            <Pager next={next}>
+            <Pager rows={readers} next={next}>
               {readers.length > 0 &&
                 'Lag counts all messages after the reader’s position, even if its filter skips them. Missed messages expired before it read them.'}
             </Pager>

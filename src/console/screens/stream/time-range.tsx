@@ -38,25 +38,59 @@ interface TimeFieldsProps extends Pick<TimeRange, 'bounds' | 'problem' | 'zone'>
   onChange(bounds: TimeRange['bounds']): void
 }
 
-/** The start and end of a range. An empty field means no bound. */
+/** The start and end of a range. An empty date means no bound. */
 export function TimeFields({ bounds, problem, zone, onChange }: TimeFieldsProps): VNode {
-  const field = (key: 'from' | 'to', label: string) => {
-    const ms = bounds[key] === null ? null : Date.parse(bounds[key])
-    return (
-      <TextField
-        label={label}
-        type="datetime-local"
-        hint={`Time zone: ${zone}.${ms === null ? '' : ` That is ${formatZoned(ms, 'UTC')} UTC.`}`}
-        error={key === 'to' ? problem : null}
-        value={ms === null ? '' : formatWall(ms, zone).slice(0, 19).replace(/:00$/, '')}
-        onChange={(text) => onChange({ ...bounds, [key]: isoOf(text, zone) })}
-      />
-    )
-  }
   return (
     <div class="streams-times">
-      {field('from', 'From')}
-      {field('to', 'To')}
+      <BoundFields
+        label="From"
+        bound={bounds.from}
+        problem={null}
+        zone={zone}
+        onChange={(from) => onChange({ ...bounds, from })}
+      />
+      <BoundFields
+        label="To"
+        bound={bounds.to}
+        problem={problem}
+        zone={zone}
+        onChange={(to) => onChange({ ...bounds, to })}
+      />
+    </div>
+  )
+}
+
+interface BoundProps extends Pick<TimeRange, 'problem' | 'zone'> {
+  label: string
+  bound: string | null
+  onChange(bound: string | null): void
+}
+
+/** A date and a time. They are two inputs, because a combined one has no value until both are typed. */
+function BoundFields({ label, bound, problem, zone, onChange }: BoundProps): VNode {
+  const boundOf = ([date, time]: readonly string[]) => isoOf(`${date}T${time || '00:00'}`, zone)
+  const [typed, setTyped] = useState(['', ''])
+  const ms = bound === null ? null : Date.parse(bound)
+  const shown = ms === null ? ['', ''] : formatWall(ms, zone).slice(0, 19).replace(/:00$/, '').split('T')
+  const [date = '', time = ''] = boundOf(typed) === bound ? typed : shown
+  const type = (...next: string[]) => {
+    setTyped(next)
+    onChange(boundOf(next))
+  }
+  return (
+    <div class="streams-bound">
+      <TextField
+        label={label}
+        type="date"
+        required={time !== ''}
+        error={date === '' && time !== '' ? 'Enter the date of this time.' : problem}
+        value={date}
+        onChange={(next) => type(next, time)}
+      />
+      <TextField label={`${label} time`} type="time" value={time} onChange={(next) => type(date, next)} />
+      <small>
+        Time zone: {zone}.{ms !== null && ` That is ${formatZoned(ms, 'UTC')} UTC.`}
+      </small>
     </div>
   )
 }

@@ -194,7 +194,7 @@ function TenantList(): VNode {
                 </Empty>
               }
             />
-            <Pager next={next} />
+            <Pager rows={tenants} next={next} />
           </>
         )}
       </Loaded>

@@ -1,6 +1,6 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { ApiError, call, can, type Result, useLoad } from '../../api/index.ts'
+import { ApiError, call, can, isOutdated, type Result, useLoad } from '../../api/index.ts'
 import { plural } from '../../format.ts'
 import { formatOption } from '../../options.ts'
 import { useQueryParam } from '../../router.ts'
@@ -19,6 +19,7 @@ import {
   Text,
   TextField,
   toast,
+  useLeaveWarning,
 } from '../../ui/index.ts'
 
 type Setting = Result<'GET /settings'>['settings'][number]
@@ -60,6 +61,7 @@ export function Settings({ tenant }: { tenant: string | null }): VNode {
   const [isReviewing, setReviewing] = useState(false)
   /** Why the API rejected each unsaved value, by the name of its setting. */
   const [rejected, setRejected] = useState<Readonly<Record<string, string | undefined>>>({})
+  useLeaveWarning(draft !== null)
   const ownSource = tenant === null ? 'set-for-all' : 'set'
 
   const edit = ({ name, ...setting }: Setting, value: string | null | undefined) => {
@@ -82,7 +84,7 @@ export function Settings({ tenant }: { tenant: string | null }): VNode {
       // The dialog then closes, and the page scrolls to the first rejected value.
       if (Object.keys(errors).length > 0)
         return void setTimeout(() => document.querySelector<HTMLElement>('[aria-invalid=true]')?.focus())
-      if (!(error instanceof ApiError && error.code === 'CONFLICT')) throw error
+      if (!isOutdated(error)) throw error
       const current = await (tenant === null
         ? call('GET /settings')
         : call('GET /tenants/{tenant}/settings', { params: { tenant } }))

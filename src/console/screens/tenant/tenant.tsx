@@ -2,7 +2,7 @@ import type { VNode } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import { can, usePoll } from '../../api/index.ts'
 import { href } from '../../router.ts'
-import { Page, Tabs, Text } from '../../ui/index.ts'
+import { Badge, Notice, Page, Tabs, Text } from '../../ui/index.ts'
 import { DailyUsage } from '../usage/index.tsx'
 import { DeleteButton, DeletionProgress } from './deletion.tsx'
 import { Quotas } from './quotas.tsx'
@@ -27,6 +27,10 @@ export function TenantPage({ tenant, tab }: { tenant: string; tab: string | unde
     if (state === 'deleting' && can('GET /tenants/{tenant}/deletion')) setFollowsDeletion(true)
   }, [state])
 
+  // A tenant has no record of its own, so a deleted or mistyped one is "active" too.
+  const listed = usePoll('GET /tenants', can('GET /tenants') ? { query: { prefix: tenant, limit: 1 } } : null).data
+  const isUnused = state === 'active' && listed?.silent.length === 0 && listed.tenants[0]?.tenant !== tenant
+
   const current = TABS.find(({ id }) => id === tab) ?? TABS[0]
   const tabs = TABS.map(({ id, label }) => ({ id, label, href: href(['tenants', tenant, id]) }))
   const actions = state !== 'deleting' && (
@@ -43,7 +47,7 @@ export function TenantPage({ tenant, tab }: { tenant: string; tab: string | unde
   )
   const title = (
     <span class="row">
-      <Text value={tenant} /> {state && <StateBadge state={state} />}
+      <Text value={tenant} /> {isUnused ? <Badge>Not in use</Badge> : state && <StateBadge state={state} />}
     </span>
   )
   const back = can('GET /tenants') && { back: { href: href(['tenants']), label: 'Tenants' } }
@@ -54,6 +58,11 @@ export function TenantPage({ tenant, tab }: { tenant: string; tab: string | unde
       ) : (
         <>
           {info?.state === 'suspended' && <SuspensionNotice info={info} />}
+          {isUnused && (
+            <Notice title="This tenant has no clients, sessions, retained messages or settings.">
+              It may be new, deleted or mistyped.
+            </Notice>
+          )}
           <Tabs label="Tenant" current={current.id} tabs={tabs} />
           <current.View tenant={tenant} />
         </>

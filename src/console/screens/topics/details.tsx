@@ -7,7 +7,7 @@ import { Badge, Button, Card, CopyButton, confirmAction, Icon, Loaded, Text, toa
 import { TopicChart } from './chart/index.tsx'
 import { useHistory } from './chart/use-history.ts'
 import type { Message } from './message.ts'
-import { MessageView } from './payload.tsx'
+import { MessageView, Preview } from './payload.tsx'
 import { Receivers } from './receivers.tsx'
 import { MessageTable, StreamBadge, StreamProblems, useSamples } from './samples.tsx'
 import { Stored } from './stored.tsx'
@@ -44,8 +44,8 @@ function Topic({ topic, level, isBranch }: { topic: string; level: Level | undef
   const [isPaused, setPaused] = useState(false)
   const mayStream = useTabLimit()
   const samples = useSamples(isBranch ? `${topic}/#` : topic, canRead && !isPaused && mayStream)
-  const query = { filter: topic, payload: true }
-  const stored = usePoll('GET /tenants/{tenant}/retained', canRead && level?.retained ? { params, query } : null)
+  const query = { filter: topic, payload: canRead }
+  const stored = usePoll('GET /tenants/{tenant}/retained', level?.retained ? { params, query } : null)
   const retained = stored.data?.messages[0]
   const newest = isBranch ? undefined : newestOf([samples.messages.at(-1), retained, level?.latest])
   const shown = useRef(newest)
@@ -60,6 +60,9 @@ function Topic({ topic, level, isBranch }: { topic: string; level: Level | undef
   const history = useHistory(topic, isBranch)
   // A topic with subtopics looks like a branch while it is silent, but it can have a history of its own.
   const hasChart = !isBranch || Boolean(history.sample?.length)
+  // A message without RETAIN leaves the retained one in place, which then needs a card of its own.
+  const isRetainedApart = retained !== undefined && !(shown.current?.retain && shown.current.time >= retained.time)
+  const retainedActions = retained && <RetainedActions message={retained} />
   const title = (
     <span class="topics-title">
       <Text mono value={topic} />
@@ -83,7 +86,12 @@ function Topic({ topic, level, isBranch }: { topic: string; level: Level | undef
       )}
       <Card
         title={hasChart ? 'Latest message' : title}
-        actions={level && <Actions level={level} isBranch={isBranch} />}
+        actions={
+          <>
+            {!isRetainedApart && retainedActions}
+            {level && <Actions level={level} isBranch={isBranch} />}
+          </>
+        }
       >
         {shown.current ? (
           <MessageView message={shown.current} />
@@ -95,6 +103,11 @@ function Topic({ topic, level, isBranch }: { topic: string; level: Level | undef
           </p>
         )}
       </Card>
+      {isRetainedApart && (
+        <Card title="Retained message" description="New subscribers receive this one." actions={retainedActions}>
+          <MessageView message={retained} />
+        </Card>
+      )}
       {canRead && (
         <Card flush title={isBranch ? 'Messages in this subtree' : 'Recent messages'} actions={pause}>
           <StreamProblems samples={samples} />
@@ -132,22 +145,37 @@ function withFirst(first: Message | undefined, messages: readonly Message[]): re
   return first === undefined || isRepeated ? messages : [first, ...messages]
 }
 
-function Actions({ level, isBranch }: { level: Level; isBranch: boolean }): VNode {
-  const { topic, retained, hasChildren } = level
+function RetainedActions({ message }: { message: Message }): VNode {
+  const { topic } = message
   const params = { tenant: useTenant() }
-  const canClear = can('DELETE /tenants/{tenant}/retained')
-  const clearOne = () =>
+  const clear = () =>
     confirmAction({
       title: 'Clear the retained message?',
       message: (
         <>
-          New subscribers of <Text mono value={topic} /> will no longer receive it. This cannot be undone.
+          New subscribers of <Text mono value={topic} /> will no longer receive <Preview message={message} />. This
+          cannot be undone.
         </>
       ),
       action: 'Clear message',
       run: () => call('DELETE /tenants/{tenant}/retained/message', { params, query: { topic } }),
       done: 'Cleared the retained message',
     })
+  return (
+    <>
+      <Badge tone="info">Retained</Badge>
+      {can('DELETE /tenants/{tenant}/retained') && (
+        <Button small variant="danger" icon="trash" onClick={clear}>
+          Clear
+        </Button>
+      )}
+    </>
+  )
+}
+
+function Actions({ level: { topic, hasChildren }, isBranch }: { level: Level; isBranch: boolean }): VNode {
+  const params = { tenant: useTenant() }
+  const canClear = can('DELETE /tenants/{tenant}/retained')
   const clearAll = () =>
     confirmAction({
       title: 'Clear this subtree?',
@@ -163,17 +191,11 @@ function Actions({ level, isBranch }: { level: Level; isBranch: boolean }): VNod
     })
   return (
     <>
-      {retained && <Badge tone="info">Retained</Badge>}
       {can('PUT /tenants/{tenant}/rules/{name}') && !topic.startsWith('$') && (
         <a class="button small" href={href(['rules'], { new: 'rule', filter: isBranch ? `${topic}/#` : topic })}>
           <Icon name="plus" />
           Add a rule
         </a>
-      )}
-      {canClear && retained && (
-        <Button small variant="danger" icon="trash" onClick={clearOne}>
-          Clear
-        </Button>
       )}
       {canClear && hasChildren && (
         <Button small variant="danger" icon="trash" onClick={clearAll}>

@@ -37,7 +37,7 @@ export function Groups(): VNode {
                 { header: 'Actions', kind: 'actions', wide: true, cell: (row) => declaring.action(row.subscription) },
               ]}
             />
-            <Pager next={next} />
+            <Pager rows={groups} next={next} />
           </div>
         )}
       </Loaded>

@@ -35,10 +35,11 @@ export function PublishDialog(props: { topic: string; onClose(): void }): VNode 
       ...(expiry !== '' && { expirySeconds: Number(expiry) }),
       ...(properties.length > 0 && { userProperties: groupByName(properties) }),
     }
-    const { reasonCode } = await call('POST /tenants/{tenant}/publish', { params: { tenant }, body })
-    toast(reasonCode === NO_MATCHING_SUBSCRIBERS ? 'Published. No subscription matches the topic.' : 'Published')
+    const { reasonCode, note } = await call('POST /tenants/{tenant}/publish', { params: { tenant }, body })
+    const unmatched = reasonCode === NO_MATCHING_SUBSCRIBERS && 'Published. No subscription matches the topic.'
+    toast(note ?? (unmatched || 'Published'))
   }
-  const clears = retain && text === ''
+  const clears = retain && (format === 'hex' ? text.trim() : text) === ''
   return (
     <FormDialog
       title="Publish a message"

@@ -74,7 +74,7 @@ export function AllSubscriptions(): VNode {
                 )
               }
             />
-            <Pager next={next} />
+            <Pager rows={subscriptions} next={next} />
           </>
         )}
       </Loaded>

@@ -187,7 +187,7 @@ export function RowValues({ latest, retained, live }: Pick<Level, 'latest' | 're
   return (
     <>
       <span class="topics-value">{latest && <Preview message={latest} />}</span>
-      {retained && <span class="topics-retained">retained</span>}
+      {retained && <span class="topics-retained">{latest?.retain ? 'retained' : 'older retained'}</span>}
       <span class="topics-rate">{live && live.messagesPerSecond > 0 && formatRate(live.messagesPerSecond)}</span>
     </>
   )

@@ -125,7 +125,9 @@ export function DailyUsage({ tenant }: { tenant: string | null }): VNode {
                   </Empty>
                 }
               />
-              <Pager next={next}>Days are in UTC. The CSV has all pages, with exact numbers.</Pager>
+              <Pager rows={days} next={next}>
+                Days are in UTC. The CSV has all pages, with exact numbers.
+              </Pager>
             </>
           )}
         </Loaded>

@@ -1,14 +1,48 @@
 import type { VNode } from 'preact'
-import { useState } from 'preact/hooks'
+import { useRef, useState } from 'preact/hooks'
 import type { DeviceSecret } from '../../../features/users/secrets-csv.ts'
-import { ApiError, call, useLoad } from '../../api/index.ts'
+import { ApiError, call, type Result, useLoad } from '../../api/index.ts'
 import { formatBytes, formatCount } from '../../format.ts'
 import { Checkbox, FieldError, FormDialog, Loading, Notice, Select, Text, TextField, toast } from '../../ui/index.ts'
+import { inConsoleWords, withLabel } from '../../wording.ts'
 import { showGenerated } from './secrets.tsx'
 
 /** Maximum size of a file of users that the HTTP API accepts for import. */
 const FILE_BYTES_MAX = 4 * 1024 * 1024
 const LOST_SECRETS = 'Users may have been stored whose secrets are lost. Import those again with “Replace secrets”.'
+
+/** @param previewed the content that the file must still have */
+async function readFile(file: File, previewed?: Uint8Array): Promise<Uint8Array> {
+  if (file.size > FILE_BYTES_MAX)
+    throw new Error(`The file is larger than ${formatBytes(FILE_BYTES_MAX)}. Import it with \`flockmq users import\`.`)
+  const changed = new Error('The file has changed on disk since you chose it. Choose it again.')
+  const buffer = await file.arrayBuffer().catch(() => null)
+  if (buffer === null) throw changed
+  const bytes = new Uint8Array(buffer)
+  if (previewed && (previewed.length !== bytes.length || previewed.some((byte, i) => byte !== bytes[i]))) throw changed
+  return bytes
+}
+
+function Preview({
+  created,
+  updated,
+  skipped,
+  unchanged,
+  warnings,
+}: Result<'POST /tenants/{tenant}/user-import'>): VNode {
+  return (
+    <>
+      <Notice title="The file is valid.">
+        {formatCount(created)} to create, {formatCount(updated)} to update, {formatCount(skipped + unchanged)} to skip.
+      </Notice>
+      {warnings?.map((warning) => (
+        <Notice key={warning} tone="warn">
+          <Text value={inConsoleWords(warning)} max={1000} />
+        </Notice>
+      ))}
+    </>
+  )
+}
 
 /** Imports a file of users. A dry run shows the outcome first. */
 export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): void }): VNode {
@@ -21,26 +55,24 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
   const [exact, setExact] = useState(false)
   const hashes = salt === 'pbkdf2' ? { pbkdf2 } : { saltPosition: salt || undefined }
   const query = { onConflict, generate: generate || undefined, ignoreUnknown, exact, ...hashes }
-  const run = async (dryRun: boolean, signal?: AbortSignal) => {
-    const { file } = chosen!
-    if (file.size > FILE_BYTES_MAX) {
-      throw new Error(
-        `The file is larger than ${formatBytes(FILE_BYTES_MAX)}. Import it with \`flockmq users import\`.`,
-      )
-    }
-    return await call(
-      'POST /tenants/{tenant}/user-import',
-      { params: { tenant }, query: { ...query, dryRun }, body: file },
-      signal,
-    )
+  const input = useRef<HTMLInputElement>(null)
+  const read = (previewed?: Uint8Array) =>
+    readFile(chosen!.file, previewed).catch((error: Error) => {
+      // An input reports no change if the same file is chosen again.
+      input.current!.value = ''
+      throw error
+    })
+  const run = (body: Uint8Array, dryRun: boolean, signal?: AbortSignal) =>
+    call('POST /tenants/{tenant}/user-import', { params: { tenant }, query: { ...query, dryRun }, body }, signal)
+  const loadPreview = async (signal: AbortSignal) => {
+    const bytes = await read()
+    return { bytes, ...(await run(bytes, true, signal)) }
   }
-  const preview = useLoad(chosen && JSON.stringify([chosen.at, query]), (signal) => run(true, signal), {
-    everyMs: null,
-  })
+  const preview = useLoad(chosen && JSON.stringify([chosen.at, query]), loadPreview, { everyMs: null })
   const submit = () =>
     showGenerated(async () => {
       try {
-        const { created, updated, secrets = [] } = await run(false)
+        const { created, updated, secrets = [] } = await run(await read(preview.data!.bytes), false)
         toast(`Users imported: ${formatCount(created)} created, ${formatCount(updated)} updated`)
         return secrets.length === 0 ? null : { tenant, secrets }
       } catch (error) {
@@ -54,9 +86,15 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
     setGenerate(isOn)
     if (onConflict === 'rotate') setOnConflict('skip')
   }
-  const pbkdf2Error = preview.error?.message.includes('"pbkdf2"') && salt === 'pbkdf2' ? preview.error.message : null
+  const pbkdf2Error =
+    preview.error?.message.includes('"pbkdf2"') && salt === 'pbkdf2'
+      ? withLabel(preview.error.message, 'PBKDF2 parameters')
+      : null
   const fileError = pbkdf2Error === null ? (preview.error?.message ?? null) : null
-  const choose = (file: File | undefined) => setChosen(file === undefined ? null : { file, at: performance.now() })
+  const choose = () => {
+    const file = input.current!.files?.[0]
+    setChosen(file === undefined ? null : { file, at: performance.now() })
+  }
   return (
     <FormDialog
       title="Import users"
@@ -72,7 +110,10 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
           id="users-file"
           type="file"
           aria-invalid={fileError !== null}
-          onChange={(event) => choose(event.currentTarget.files?.[0])}
+          ref={input}
+          onChange={choose}
+          // Choosing the same file again counts as a cancellation, although its content may be new.
+          onCancel={choose}
         />
         <FieldError id="users-file" error={fileError} />
         <small>
@@ -118,20 +159,10 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
           onChange={setPbkdf2}
         />
       )}
-      <Checkbox label="Import names as written (--exact)" value={exact} onChange={setExact} />
+      <Checkbox label="Import names as written" value={exact} onChange={setExact} />
       <Checkbox label="Skip unknown columns" value={ignoreUnknown} onChange={setIgnoreUnknown} />
       {chosen && !preview.data && !preview.error && <Loading />}
-      {preview.data && (
-        <Notice title="The file is valid.">
-          {formatCount(preview.data.created)} to create, {formatCount(preview.data.updated)} to update,{' '}
-          {formatCount(preview.data.skipped + preview.data.unchanged)} to skip.
-        </Notice>
-      )}
-      {preview.data?.warnings?.map((warning) => (
-        <Notice key={warning} tone="warn">
-          <Text value={warning} />
-        </Notice>
-      ))}
+      {preview.data && <Preview {...preview.data} />}
     </FormDialog>
   )
 }

@@ -1,7 +1,8 @@
 import type { VNode } from 'preact'
 import { useState } from 'preact/hooks'
-import { call, can, type Result, usePoll, useTenant } from '../../api/index.ts'
+import { call, can, type Result, usePoll, useTenant, withCurrentVersion } from '../../api/index.ts'
 import { plural } from '../../format.ts'
+import { isSame } from '../../merge.ts'
 import { setQuery, useRoute } from '../../router.ts'
 import {
   Button,
@@ -18,6 +19,7 @@ import {
   Text,
   TextField,
   toast,
+  useDraft,
   visible,
 } from '../../ui/index.ts'
 import { Effect, PAGE_SIZE, Warnings } from './common.tsx'
@@ -113,7 +115,9 @@ export function Roles(): VNode {
                 <Empty title="No matching roles">Clear the search. A role that does not exist grants nothing.</Empty>
               }
             />
-            <Pager next={next}>The first matching rule wins. What no rule allows is denied.</Pager>
+            <Pager rows={roles} next={next}>
+              The first matching rule wins. What no rule allows is denied.
+            </Pager>
           </>
         )}
       </Loaded>
@@ -170,26 +174,38 @@ function confirmDelete({ tenant, name }: Role): void {
   })
 }
 
+function draftOf(role: Role | null) {
+  return { rules: role?.rules ?? [NEW_RULE], limits: limitTexts(role?.limits) }
+}
+
 function RoleDialog({ tenant, role, onClose }: { tenant: string; role: Role | null; onClose(): void }): VNode {
   const [name, setName] = useState(role?.name ?? '')
-  const [rules, setRules] = useState(role?.rules ?? [NEW_RULE])
-  const [limits, setLimits] = useState(limitTexts(role?.limits))
+  const { draft, setDraft, save: saveDraft, notice } = useDraft('role', draftOf(role))
+  const { rules, limits } = draft
+  const setRules = (rules: Rule[]) => setDraft({ ...draft, rules })
   const change = (index: number, fields: Partial<Rule>) => setRules(rules.with(index, { ...rules[index]!, ...fields }))
   const moveUp = (index: number) => setRules(rules.toSpliced(index - 1, 2, rules[index]!, rules[index - 1]!))
   const save = async () => {
-    if (role === null) {
-      // Check that the name is free, because the API would silently replace an existing role of the same name.
-      const { roles } = await call('GET /tenants/{tenant}/roles', {
-        params: { tenant },
-        query: { prefix: name, limit: 1 },
-      })
-      if (roles.some((each) => each.name === name))
-        throw new Error(`The role "${name}" exists. Edit it, or choose another name.`)
+    let stored: Role | undefined
+    // Unlike a request for one role, the list has no error if the role is absent.
+    const read = async () => {
+      const query = { prefix: name, limit: 1 }
+      const { roles } = await call('GET /tenants/{tenant}/roles', { params: { tenant }, query })
+      stored = roles.find((each) => each.name === name)
+      return { draft: stored === undefined ? null : draftOf(stored), version: stored?.version ?? 0 }
     }
-    const typed = rules.map((rule) => ({ ...rule, topics: rule.topics.filter((topic) => topic !== '') }))
-    // The initial default role keeps its full access unless its rules are edited.
-    const body = role?.initial && rules === role.rules ? { limits } : { rules: typed, limits }
-    await call('PUT /tenants/{tenant}/roles/{name}', { params: { tenant, name }, body })
+    const write = (version: number) => {
+      const typed = rules.map((rule) => ({ ...rule, topics: rule.topics.filter((topic) => topic !== '') }))
+      // The initial default role keeps its full access unless its rules are edited.
+      const body =
+        stored?.initial && isSame(typed, stored.rules) ? { limits, version } : { rules: typed, limits, version }
+      return call('PUT /tenants/{tenant}/roles/{name}', { params: { tenant, name }, body })
+    }
+    const create = async () => {
+      if ((await read()).draft !== null) throw new Error(`The role "${name}" exists. Edit it, or choose another name.`)
+      return await write(0)
+    }
+    await (role === null ? withCurrentVersion(create) : saveDraft(read, write))
     toast('Role saved')
   }
   return (
@@ -275,7 +291,8 @@ function RoleDialog({ tenant, role, onClose }: { tenant: string; role: Role | nu
           Add rule
         </Button>
       </div>
-      <LimitFields value={limits} onChange={setLimits} />
+      <LimitFields value={limits} onChange={(limits) => setDraft({ ...draft, limits })} />
+      {notice}
     </FormDialog>
   )
 }

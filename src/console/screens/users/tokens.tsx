@@ -101,7 +101,9 @@ export function Tokens(): VNode {
                 </Empty>
               }
             />
-            <Pager next={next}>Tokens from configuration files are not listed.</Pager>
+            <Pager rows={tokens} next={next}>
+              Tokens from configuration files are not listed.
+            </Pager>
           </>
         )}
       </Loaded>

@@ -23,6 +23,7 @@ import {
   TextField,
   Time,
   toast,
+  useDraft,
   visible,
 } from '../../ui/index.ts'
 import { PAGE_SIZE, Warnings } from './common.tsx'
@@ -160,7 +161,9 @@ export function Users(): VNode {
                   )
                 }
               />
-              <Pager next={next}>{total > 0 && `${plural(total, 'user')} in this tenant`}</Pager>
+              <Pager rows={users} next={next}>
+                {total > 0 && `${plural(total, 'user')} in this tenant`}
+              </Pager>
             </>
           )}
         </Loaded>
@@ -199,23 +202,40 @@ interface UserDialogProps {
   onClose(): void
 }
 
+function draftOf(user: User | null) {
+  return {
+    certificateOnly: user?.hasPassword === false,
+    roles: user?.roles ?? [],
+    clientId: user?.clientId ?? '',
+    disabled: user?.disabled ?? false,
+    limits: limitTexts(user?.limits),
+  }
+}
+
+async function readDraft(params: { tenant: string; name: string }) {
+  const stored = await call('GET /tenants/{tenant}/users/{name}', { params })
+  return { draft: draftOf(stored), version: stored.version }
+}
+
 function UserDialog({ tenant, user, tenantFromUser, onClose }: UserDialogProps): VNode {
   const [name, setName] = useState(user?.name ?? '')
+  const { draft, setDraft, save: saveDraft, notice } = useDraft('user', draftOf(user))
+  const { certificateOnly, roles, clientId, disabled, limits } = draft
+  const change = (fields: Partial<typeof draft>) => setDraft({ ...draft, ...fields })
   const [password, setPassword] = useState('')
   const [generate, setGenerate] = useState(false)
-  const [isCertificateOnly, setCertificateOnly] = useState(user?.hasPassword === false)
-  const [roles, setRoles] = useState<string[]>(user?.roles ?? [])
-  const [clientId, setClientId] = useState(user?.clientId ?? '')
-  const [disabled, setDisabled] = useState(user?.disabled ?? false)
-  const [limits, setLimits] = useState(limitTexts(user?.limits))
+  const params = { tenant, name }
   const save = () =>
     showGenerated(async () => {
       const given = generate ? { generatePassword: true } : password === '' ? {} : { password }
-      const login = isCertificateOnly ? { passwordHash: null } : given
+      const login = certificateOnly ? { passwordHash: null } : given
       const body = { ...login, roles, disabled, limits, clientId: clientId === '' ? null : clientId }
       const saved = await (user === null
         ? call('POST /tenants/{tenant}/users', { params: { tenant }, body: { name, ...body } })
-        : call('PUT /tenants/{tenant}/users/{name}', { params: { tenant, name }, body }))
+        : saveDraft(
+            () => readDraft(params),
+            (version) => call('PUT /tenants/{tenant}/users/{name}', { params, body: { ...body, version } }),
+          ))
       toast(user === null ? 'User created' : 'User saved')
       const isQualified = tenantFromUser && (tenant !== 'default' || name.includes('/'))
       return saved.password === undefined
@@ -267,7 +287,7 @@ function UserDialog({ tenant, user, tenantFromUser, onClose }: UserDialogProps):
         errors={/: (a|the) password|^"password"/}
         type="password"
         required={!user?.hasPassword}
-        disabled={isCertificateOnly || generate}
+        disabled={certificateOnly || generate}
         value={password}
         onChange={setPassword}
         hint={user?.hasPassword && !generate && 'Leave it empty to keep the current password.'}
@@ -279,12 +299,16 @@ function UserDialog({ tenant, user, tenantFromUser, onClose }: UserDialogProps):
             ? 'It is shown once. The current one stops working.'
             : 'Recommended for devices. It is shown once.'
         }
-        disabled={isCertificateOnly}
-        value={generate && !isCertificateOnly}
+        disabled={certificateOnly}
+        value={generate && !certificateOnly}
         onChange={setGenerate}
       />
-      <Checkbox label="Log in only with a client certificate" value={isCertificateOnly} onChange={setCertificateOnly} />
-      <RolePicker tenant={tenant} roles={roles} onChange={setRoles} />
+      <Checkbox
+        label="Log in only with a client certificate"
+        value={certificateOnly}
+        onChange={(certificateOnly) => change({ certificateOnly })}
+      />
+      <RolePicker tenant={tenant} roles={roles} onChange={(roles) => change({ roles })} />
       <TextField
         label="Client id"
         errors={/client id|^"clientId"/}
@@ -293,15 +317,16 @@ function UserDialog({ tenant, user, tenantFromUser, onClose }: UserDialogProps):
         placeholder="Any"
         hint="If set, the user may connect only with this client id."
         value={clientId}
-        onChange={setClientId}
+        onChange={(clientId) => change({ clientId })}
       />
       <Checkbox
         label="Disabled"
         hint="A disabled user is disconnected and cannot log in."
         value={disabled}
-        onChange={setDisabled}
+        onChange={(disabled) => change({ disabled })}
       />
-      <LimitFields value={limits} onChange={setLimits} />
+      <LimitFields value={limits} onChange={(limits) => change({ limits })} />
+      {notice}
     </FormDialog>
   )
 }

@@ -117,14 +117,16 @@ async function retry(target: Target, flags: EditFlags): Promise<number> {
 async function remove(target: Target, flags: EditFlags): Promise<number> {
   const { path, params, label } = target
   const sequence = select(target, flags)
+  let upTo: string | undefined
   if (sequence === null && !flags.yes) {
-    const { total } = await fetchPage(target, { ...flags, limit: 1, payload: false })
+    const { total, purgeMark } = await fetchPage(target, { ...flags, limit: 1, payload: false })
+    upTo = purgeMark
     if (total !== 0) await confirmLoss(`This deletes ${formatDeadLetterCount(total)} of ${label}`)
   }
   const to = 'delete dead letters'
   const result =
     sequence === null
-      ? await apiRequest(flags, `POST ${path}/purge`, { to, params, msMax: CHANGE_MS_MAX })
+      ? await apiRequest(flags, `POST ${path}/purge`, { to, params, query: { upTo }, msMax: CHANGE_MS_MAX })
       : await apiRequest(flags, `DELETE ${path}/{sequence}`, { to, params: { ...params, sequence } })
   return show(flags, result, () => formatLine(`deleted ${formatDeadLetterCount(result.deleted)} of ${label}`))
 }

@@ -48,8 +48,8 @@ export class DiagnosticsServer implements rpc.DiagnosticsRpc {
     return { info, events: events.map(toTraceEvent), lost }
   }
 
-  async endTrace({ tenant, id }: rpc.EndTraceRequest): Promise<rpc.EndTraceResponse> {
-    return { ended: this.#parts.traces.end(checkTenant(tenant), id) }
+  async endTrace({ tenant, id, keepsEvents }: rpc.EndTraceRequest): Promise<rpc.EndTraceResponse> {
+    return { ended: this.#parts.traces[keepsEvents ? 'stop' : 'end'](checkTenant(tenant), id) }
   }
 
   async listTraces({ tenant }: rpc.ListTracesRequest): Promise<rpc.ListTracesResponse> {

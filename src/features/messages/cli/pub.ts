@@ -72,8 +72,14 @@ async function throughApi(place: TenantEndpoint, payloads: Payloads, options: Pu
     ...(id === undefined ? {} : { clientId: id }),
   }
   const reasons = new Map<number, number>()
+  let lastNote: string | undefined
   for await (const payload of payloads) {
-    const reason = await publishOverApi(place, { ...common, payloadBase64: payload.toString('base64') })
+    const { reasonCode: reason, note } = await publishOverApi(place, {
+      ...common,
+      payloadBase64: payload.toString('base64'),
+    })
+    if (note !== undefined && note !== lastNote) printFailure(`note: ${note}`)
+    lastNote = note ?? lastNote
     reasons.set(reason, (reasons.get(reason) ?? 0) + 1)
   }
   return reasons

@@ -36,13 +36,13 @@ export async function tenantEndpointOf(flags: ClientFlags): Promise<TenantEndpoi
   )
 }
 
-/**
- * Publishes one message over the HTTP API and resolves with the PUBACK reason code. An error response fails the
- * command.
- */
-export async function publishOverApi({ target, tenant }: TenantEndpoint, body: MessageInput): Promise<number> {
+/** Publishes one message over the HTTP API. An error response fails the command. */
+export async function publishOverApi(
+  { target, tenant }: TenantEndpoint,
+  body: MessageInput,
+): Promise<Result<'POST /tenants/{tenant}/publish'>> {
   const request = { to: 'publish', params: { tenant }, body, msMax: PUBLISH_CALL_MS_MAX }
-  return (await apiRequestTo(target, 'POST /tenants/{tenant}/publish', request)).reasonCode
+  return await apiRequestTo(target, 'POST /tenants/{tenant}/publish', request)
 }
 
 /** Yields messages as they are published, until `signal` aborts. Throws if the node closes the stream. */

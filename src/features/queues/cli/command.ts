@@ -113,12 +113,21 @@ async function deleteOne(queue: string, sequence: number, flags: QueueFlags): Pr
 
 async function purge(queue: string, flags: Flags<'purge'>): Promise<number> {
   const request = { ...requestFor('purge a queue', queue, flags), msMax: PURGE_MS_MAX }
+  let upTo: string | undefined
   if (!flags.yes) {
-    const { messages, consumers, stored } = await apiRequest(flags, 'GET /tenants/{tenant}/queues/{queue}', request)
+    const { messages, consumers, stored, purgeMark } = await apiRequest(
+      flags,
+      'GET /tenants/{tenant}/queues/{queue}',
+      request,
+    )
+    upTo = purgeMark
     const also = consumers === 0 ? '' : ', and disconnects the consumers that hold some'
     if (stored)
       await confirmLoss(`Queue ${queue} has ${formatMessageCount(messages)}. Purging deletes all of them${also}`)
   }
-  const result = await apiRequest(flags, 'POST /tenants/{tenant}/queues/{queue}/purge', request)
+  const result = await apiRequest(flags, 'POST /tenants/{tenant}/queues/{queue}/purge', {
+    ...request,
+    query: { ...request.query, upTo },
+  })
   return show(flags, result, () => formatLine(`purged ${formatMessageCount(result.purged)} from queue ${queue}`))
 }

@@ -40,7 +40,7 @@ export function formatQueues({ queues, more, indexing, silent }: QueueList, tena
 
 /** @param heading the rows above the statistics */
 export function formatQueue(
-  queue: Result<'GET /tenants/{tenant}/queues/{queue}'>,
+  queue: Omit<Result<'GET /tenants/{tenant}/queues/{queue}'>, 'purgeMark'>,
   tenant: string,
   heading: string[][] = [[queue.kind, markStray(queue.name)]],
 ): string {

@@ -5,9 +5,10 @@ import { apiPages } from '../../../command/pages.ts'
 import { confirmLoss } from '../../../command/prompt.ts'
 import { printFailure } from '../../../command/report-error.ts'
 import { formatLine } from '../../../command/table.ts'
+import { endOfStored } from '../stream-end.ts'
 import type { Flags } from './declaration.ts'
 import { type SelectionFlags, zoneOf } from './selection.ts'
-import { formatContents, formatCount } from './tables.ts'
+import { formatContents, formatCount, type StreamDetail } from './tables.ts'
 import { formatInBothZones, lacksZone, ZONE_OPTION_ADVICE, zoneAdvice } from './times.ts'
 
 type PurgeFlags = Flags<'purge'>
@@ -19,11 +20,20 @@ const COUNT_STEPS_MAX = 5
 /** Deletes the selected messages. It first shows what they are, unless `--yes` is given and every time has a zone. */
 export async function purgeStream(name: string, flags: PurgeFlags): Promise<number> {
   const zone = zoneOf(flags)
-  const { tenant, filter = '#', from, to } = flags
+  const { tenant, filter = '#', from } = flags
   const timeZone = zone?.name
-  if (!flags.yes) await confirmLoss(await describePurge(name, flags, zone))
-  else if (zone === undefined && (lacksZone(from) || lacksZone(to)))
-    printFailure(`warning: ${await describePurge(name, flags, zone)}`)
+  const readStream = () =>
+    apiRequest(flags, 'GET /tenants/{tenant}/streams/{name}', { to: 'show a stream', params: { tenant, name } })
+  let { to } = flags
+  if (!flags.yes) {
+    const stream = await readStream()
+    const described = await describePurge(stream, flags, zone)
+    await confirmLoss(described.text)
+    // Messages that arrive during the confirmation are kept.
+    if (described.isEmpty) return report(name, flags, 0)
+    to ??= endOfStored(stream) ?? undefined
+  } else if (zone === undefined && (lacksZone(from) || lacksZone(to)))
+    printFailure(`warning: ${(await describePurge(await readStream(), flags, zone)).text}`)
   let purged = 0
   const steps = apiPages(flags, 'DELETE /tenants/{tenant}/streams/{name}/messages', {
     to: 'purge a stream',
@@ -32,21 +42,29 @@ export async function purgeStream(name: string, flags: PurgeFlags): Promise<numb
     msMax: STEP_MS_MAX,
   })
   for await (const step of steps) purged += step.purged
+  return report(name, flags, purged)
+}
+
+function report(name: string, flags: PurgeFlags, purged: number): number {
   return show(flags, { purged }, () => formatLine(`purged ${formatCount(purged)} from stream ${name}`))
 }
 
-async function describePurge(name: string, flags: SelectionFlags, zone: TimeZone | undefined): Promise<string> {
-  const { tenant, filter = '#', from, to } = flags
-  const request = { to: 'show a stream', params: { tenant, name } }
-  const stream = await apiRequest(flags, 'GET /tenants/{tenant}/streams/{name}', request)
+async function describePurge(
+  stream: StreamDetail,
+  flags: SelectionFlags,
+  zone: TimeZone | undefined,
+): Promise<{ text: string; isEmpty: boolean }> {
+  const { filter = '#', from, to } = flags
+  const { name } = stream
   const conditions = [
     filter === '#' ? '' : ` on ${filter}`,
     from === undefined ? '' : ` from ${formatInBothZones(from, zone)}`,
     to === undefined ? '' : ` before ${formatInBothZones(to, zone)}`,
   ].join('')
-  const loss = conditions === '' ? 'all of them' : `${await countSelected(name, flags, zone?.name)}${conditions}`
+  const selected = conditions === '' ? 'all of them' : await countSelected(name, flags, zone?.name)
   const advice = zone === undefined ? (zoneAdvice(to) ?? zoneAdvice(from)) : null
-  return `${advice === null ? '' : `${advice}${ZONE_OPTION_ADVICE}. `}Stream ${name} has ${formatContents(stream)}. Purging deletes ${loss}`
+  const text = `${advice === null ? '' : `${advice}${ZONE_OPTION_ADVICE}. `}Stream ${name} has ${formatContents(stream)}. Purging deletes ${selected}${conditions}`
+  return { text, isEmpty: stream.messages === 0 || selected === formatCount(0) }
 }
 
 async function countSelected(name: string, flags: SelectionFlags, timeZone: string | undefined): Promise<string> {

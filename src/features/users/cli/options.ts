@@ -13,18 +13,25 @@ export const LIMIT = [
   collect,
 ] as const
 
-/** Returns the field of a request that applies `--limits` to the stored limits. It is absent without that flag. */
+/**
+ * Returns the fields of a request that apply `--limits` to the stored limits, or none without that flag. The request
+ * replaces all limits, so it is conditional on the version that was read.
+ */
 export async function changedLimits(
   limits: string[] | undefined,
-  readStored?: () => Promise<{ limits?: UserLimits } | undefined>,
-): Promise<{ limits?: UserLimits }> {
+  readStored?: () => Promise<{ limits?: UserLimits; version: number } | undefined>,
+): Promise<{ limits?: UserLimits; version?: number }> {
   if (limits === undefined) return {}
   const fail = (problem: string) => usageError(`--limits: ${problem}`)
   const given = splitLimitPairs(
     limits.flatMap((list) => list.split(/,(?=\s*\w+=)/)),
     fail,
   )
-  return { limits: parseUserLimits({ ...(await readStored?.())?.limits, ...given }, fail) ?? {} }
+  const stored = await readStored?.()
+  return {
+    limits: parseUserLimits({ ...stored?.limits, ...given }, fail) ?? {},
+    ...(stored && { version: stored.version }),
+  }
 }
 
 export function withPaging<Flags extends AnyFlags>(command: Command<[], Flags>) {

@@ -1,5 +1,5 @@
 /**
- * Deletes one message, or all of them, from a queue on an operator's request (feature gate `queue-admin`).
+ * Deletes one message, all of them, or those up to a bound, from a queue on an operator's request (feature gate `queue-admin`).
  *
  * A feed may hold a deleted entry in memory or in flight, so the same command ends that feed. A client that reconnects
  * therefore never finds the entry. A QoS 2 entry that may have been sent is released instead of deleted. The client
@@ -18,7 +18,7 @@ import type { Status } from '../../store/command.ts'
 import { isTransientMember, sequenceKey } from '../../store/schema.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
 
-/** One command of a purge reads at most this many entries in flight, and about this many bytes. It reads no others. */
+/** One command of a purge reads at most this many entries, and about this many bytes. Without a bound, it reads only those in flight. */
 export const STEP_ENTRIES_MAX = 4_096
 const STEP_BYTES_MAX = 16 * 1024 * 1024
 
@@ -32,8 +32,10 @@ export function discard(
   const before = queue.messages
   const deletion = new Deletion(txn, inbox, queue)
   const group = inbox.isGroup ? inbox.group.get() : null
-  if (group === null) deletion.fromSession(sequence)
-  else deletion.fromGroup({ inbox, queue, group }, sequence)
+  const bound = extension?.purgeUpTo ?? queue.tail
+  const upTo = bound < queue.tail ? bound : null
+  if (group === null) deletion.fromSession(sequence, upTo)
+  else deletion.fromGroup({ inbox, queue, group }, sequence, upTo)
   inbox.queue.set(queue)
   const mark = extension?.resetsRestore && group !== null ? inbox.restoreMark.get() : null
   if (mark !== null) inbox.restoreMark.set({ ...mark, sequence: 0 })
@@ -62,32 +64,55 @@ class Deletion {
     this.#bytesBefore = queue.bytes
   }
 
-  fromSession(only: number | null): void {
+  /** @param upTo set if a purge must keep later entries */
+  fromSession(only: number | null, upTo: number | null): void {
     const queue = this.#queue
     const sentUpTo = queue.attached ? queue.window : queue.sentUpTo
-    const rows = this.#inbox.entries(queue.incarnation).between(only ?? queue.head, only ?? sentUpTo)
-    for (const { sequence, value } of rows) {
-      if (this.#isSpent()) break
+    const remove = (sequence: number, value: Uint8Array): void => {
       if (isReleased(value)) this.#kept.push(sequence)
       else if (qosOf(value) === 2 && sequence <= sentUpTo) {
         this.#release(sequence)
         queue.sentUpTo = Math.max(queue.sentUpTo, sequence)
       } else this.#remove(sequence)
     }
-    if (only === null && !this.more) this.#clear()
+    if (upTo !== null) this.#removeUpTo(upTo, remove)
+    else {
+      const rows = this.#inbox.entries(queue.incarnation).between(only ?? queue.head, only ?? sentUpTo)
+      for (const { sequence, value } of rows) {
+        if (this.#isSpent()) break
+        remove(sequence, value)
+      }
+      if (only === null && !this.more) this.#clear()
+    }
     if (this.messages === 0 || !queue.attached) return
     queue.trim = REVOKED
     this.connections.add(this.#inbox.session.get()!.connection)
   }
 
-  fromGroup(opened: GroupContext, only: number | null): void {
+  fromGroup(opened: GroupContext, only: number | null, upTo: number | null): void {
     opened.inbox.group.set(opened.group)
-    if (only === null) this.#purgeGroup(opened)
+    if (upTo !== null) {
+      // An entry beyond the window is neither assigned nor in a waiting list.
+      this.#removeUpTo(upTo, (sequence) =>
+        sequence > opened.queue.window ? this.#remove(sequence) : this.#deleteFromGroup(opened, sequence),
+      )
+    } else if (only === null) this.#purgeGroup(opened)
     else this.#deleteFromGroup(opened, only)
     for (const member of opened.group.members) {
       if (this.connections.has(member.connection)) revokeMember(this.#txn, opened, member)
     }
     if (!this.more) assignAll(this.#txn, opened)
+  }
+
+  /** Removes the oldest entries one by one, because only reading them yields their size. */
+  #removeUpTo(upTo: number, remove: (sequence: number, value: Uint8Array) => unknown): void {
+    const queue = this.#queue
+    for (const { sequence, value } of this.#inbox.entries(queue.incarnation).ascending(queue.head, upTo)) {
+      if (this.#isSpent()) break
+      remove(sequence, value)
+      queue.head = this.#kept[0] ?? sequence + 1
+      queue.droppedTo = Math.max(queue.droppedTo, sequence)
+    }
   }
 
   #deleteFromGroup(opened: GroupContext, sequence: number): void {

@@ -286,7 +286,8 @@ test('applies a time zone to the axis, cursor, range, messages and CSV, across t
   await page.keyboard.type('berl')
   await page.keyboard.press('Enter')
   await until(async () => expect(await labels()).toContain('01:00 02:00 02:00 03:00'))
-  expect(await page.getByLabel('To', { exact: true }).inputValue()).toBe(`${day}T05:00`)
+  expect(await page.getByLabel('To', { exact: true }).inputValue()).toBe(day)
+  expect(await page.getByLabel('To time').inputValue()).toBe('05:00')
   const times = () => page.getByRole('table', { name: 'Stored messages' }).getByRole('button').allTextContents()
   await until(async () =>
     expect(await times()).toEqual(
@@ -295,7 +296,8 @@ test('applies a time zone to the axis, cursor, range, messages and CSV, across t
   )
   for (const _ of [1, 2]) await chart.plot.press('ArrowLeft')
   await page.locator('.history-readout').getByText(`${day} 02:30 UTC+01:00`).waitFor()
-  await page.getByLabel('From', { exact: true }).fill(`${day}T01:45`)
+  await page.getByLabel('From', { exact: true }).fill(day)
+  await page.getByLabel('From time').fill('01:45')
   await chart.loaded(3)
   const lines = await chart.download(/^Single messages/)
   expect(lines.slice(1).map((line) => /T(\S{5})[\d:.]+(\+\d\d)/.exec(line)!.slice(1).join(''))).toEqual([

@@ -1,6 +1,8 @@
 import type { Locator, Page } from 'playwright-core'
 import { expect, test } from 'vitest'
 import { until } from '../../../support/wait.ts'
+import { runCli } from '../../cli/run-cli.ts'
+import { TOKEN } from '../demo-cluster.ts'
 import { type Harness, MARKUP, untilToast } from '../harness.ts'
 
 function rowOf(page: Page, table: string, link: string): Locator {
@@ -37,7 +39,12 @@ export function clusterTests(harness: Harness): void {
     await until(() => expect(clients.filter(({ connected }) => connected).length).toBe(0))
     await n2.getByRole('link').click()
     await page.getByText('It is safe to stop.').waitFor()
+    const port = page.getByRole('table', { name: 'Listeners' }).getByRole('row', { name: /^tcp / })
+    await port.getByText('closed').waitFor()
+    const status = await runCli(['status', '--api', cluster.nodes[1]!.api], { env: { FLOCKMQ_API_TOKEN: TOKEN } })
+    expect(status.stdout).toMatch(/^ {2}closed +tcp /m)
     await button(page, 'Cancel drain').click()
+    await port.getByText('listening').waitFor()
     await button(page, 'Drain').waitFor()
   })
 

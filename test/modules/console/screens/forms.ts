@@ -25,14 +25,14 @@ const CASES: Case[] = [
     opens: 'New user',
     values: { Name: 'x'.repeat(999), Password: 'secret' },
     field: 'Name',
-    error: /name/,
+    error: /^Name must/,
   },
   {
     route: '/users',
     opens: 'New user',
     values: { Name: 'a', Password: 'x'.repeat(9999) },
     field: 'Password',
-    error: /password/,
+    error: /^Password must/,
   },
   {
     route: '/users/roles',
@@ -47,7 +47,7 @@ const CASES: Case[] = [
     opens: 'New ban',
     values: { 'Client id': 'a', Reason: 'x'.repeat(9999) },
     field: 'Reason',
-    error: /reason/,
+    error: /^Reason must/,
   },
   {
     route: '/clients/meter',
@@ -62,7 +62,7 @@ const CASES: Case[] = [
     route: '/connectors?new=http',
     values: { Name: 'a', URL: 'ftp://127.0.0.1', 'Topic filter': 'a' },
     field: 'URL',
-    error: /url: /,
+    error: /^URL must/,
   },
 ]
 

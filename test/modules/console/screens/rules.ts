@@ -119,7 +119,7 @@ export function rulesTests(harness: Harness): void {
     await page.getByText(theirs.when).waitFor()
     expect(await stored('rule-edit')).toMatchObject([{}, { when: theirs.when }])
     await harness.checkAccessibility(page)
-    await click(page, 'Keep my version')
+    await page.getByText('yours replaces this').waitFor()
     // A change of another rule is no conflict, and is kept.
     await put(second)
     await click(page, 'Save rule')

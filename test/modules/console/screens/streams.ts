@@ -31,10 +31,10 @@ export function streamsTests(harness: Harness): void {
     await page.getByLabel('To', { exact: true }).waitFor()
     await harness.checkAccessibility(page)
 
-    await page.getByLabel('From', { exact: true }).fill('2001-01-02T00:00')
-    await page.getByLabel('To', { exact: true }).fill('2001-01-01T00:00')
+    await page.getByLabel('From', { exact: true }).fill('2001-01-02')
+    await page.getByLabel('To', { exact: true }).fill('2001-01-01')
     await until(async () => expect(await errorOf(page, 'To')).toBe('The end must be after the start.'))
-    await page.getByLabel('To', { exact: true }).fill('2001-01-03T00:00')
+    await page.getByLabel('To', { exact: true }).fill('2001-01-03')
     await page.getByText('No messages in this time range').waitFor()
   })
 

@@ -133,7 +133,7 @@ test('only the file changes a role that it defines, and a role that leaves the f
   await expect(call('DELETE', `${path}?force=true`)).rejects.toThrow("defined in a node's configuration file")
 
   const rules = [{ effect: 'allow', action: 'subscribe', topics: ['c'] }]
-  const edited = { tenant: 'default', name: 'sensor', rules, initial: false }
+  const edited = { tenant: 'default', name: 'sensor', rules, initial: false, version: expect.any(Number) }
   await reload([{ name: 'sensor', rules: ['allow subscribe c'] }])
   expect(await call('GET', path)).toEqual(edited)
   await reload([])

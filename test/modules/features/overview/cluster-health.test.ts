@@ -3,7 +3,13 @@ import { clusterHealth, type NodeCondition } from '../../../../src/features/over
 
 type Change = Partial<NodeCondition>
 
-const UP = { stopped: false, draining: false, decommissioning: false, health: { ready: true, reasons: [] } }
+const UP = {
+  stopped: false,
+  draining: false,
+  decommissioning: false,
+  connections: 0,
+  health: { ready: true, reasons: [] },
+}
 const DOWN: Change = { health: null, unreachable: null }
 const FULL: Change = { health: { ready: true, reasons: [{ message: 'Disk almost full' }] } }
 const SLOW: Change = { slow: { cause: 'cpu', message: 'n3 is slow (cpu)' } }
@@ -22,6 +28,13 @@ test.each<[Change[], number, string, boolean, string]>([
   [[{}, {}, { ...DOWN, ...SLOW }], 0, 'degraded', false, 'n3 is slow (cpu).'],
   [[{}, FULL, { draining: true }], 0, 'degraded', false, 'n2 is degraded: Disk almost full.'],
   [[{}, { draining: true }], 0, 'degraded', false, 'All 2 nodes are up, but n2 is drained.'],
+  [
+    [{}, { draining: true, connections: 36 }],
+    0,
+    'degraded',
+    false,
+    'All 2 nodes are up, but n2 is being drained: 36 clients remain.',
+  ],
   [[{}, { decommissioning: true }], 0, 'degraded', false, 'All 2 nodes are up, but n2 is being decommissioned.'],
   [[{}, {}], 1, 'unavailable', false, 'All 2 nodes are up, and 1 range has no quorum.'],
 ])('cluster health %#', (changes, rangesWithoutQuorum, level, partitioned, sentence) => {

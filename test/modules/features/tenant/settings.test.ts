@@ -158,7 +158,7 @@ describe('settings over HTTP', () => {
     const { version } = await set({ settings: { maximumQos: 0 } })
     await set({ settings: { receiveMaximum: 5 }, version })
     await expect(set({ settings: { receiveMaximum: 6 }, version })).rejects.toThrow(
-      /current version is \d+, not \d+; read them again/,
+      /current version is \d+, not \d+; read it again/,
     )
     expect(settings.of(acme)).toMatchObject({ maximumQos: 0, receiveMaximum: 5 })
 

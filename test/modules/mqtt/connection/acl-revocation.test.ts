@@ -251,7 +251,7 @@ test.each([
   await harness.until(() => harness.inbox.calls.includes('detach p'))
   expect(harness.inbox.discarded).toEqual(discarded)
   const denied = harness.eventsOf('publish.denied').map(({ detail }) => detail)
-  expect(denied).toEqual(discarded.map(() => ({ topic: 'b', qos: 1 })))
+  expect(denied).toEqual(discarded.map(() => ({ topic: 'b', qos: 1, user: username })))
 })
 
 test('messages queued before a subscription was denied are dropped, but a started QoS 2 exchange is completed', async () => {

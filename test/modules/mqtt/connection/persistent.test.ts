@@ -85,6 +85,7 @@ describe("a persistent session's subscriptions", () => {
     client.transport.close()
     await harness.settle()
     const stored = new StoredSubscriptions({
+      auth: { offlinePermissions: () => undefined },
       quotas: harness.quotas,
       memory: harness.table.memory,
       inbox,

@@ -425,6 +425,7 @@ describe('a persistent session', () => {
     await leave(client)
     const routes = new SessionRoutes({ dist, inbox, settings, clock, log: silentLogger })
     const offline = new StoredSubscriptions({
+      auth: { offlinePermissions: () => undefined },
       inbox,
       routes,
       settings,
