@@ -5,15 +5,18 @@ import { join } from 'node:path'
 import { Command, Option } from 'commander'
 import { killNodes } from '../support/node-process.ts'
 import { CLOSED_GATES_RELEASES, recordClosedGates } from './clusters/closed-gates.ts'
+import { recordKilledCluster } from './clusters/killed.ts'
 import { connectorKeys, recordConfigValues, schemaKeys } from './config-keys.ts'
 import { ENGINES, recordDataDirectory } from './data-directory.ts'
 import { type Facts, writeRecordedFacts } from './facts.ts'
 import { recordInputs } from './inputs/record.ts'
 import type { Installation } from './installation.ts'
+import { recordLogs } from './logs/record.ts'
 import { compilePlugin, recordLibraryTypes, recordPluginTypes } from './plugin-types.ts'
 import { Probe } from './probe.ts'
 import { fixtureOf, isFirst, obtainRelease, RELEASES, type Release } from './release.ts'
 
+const PARTS = ['data', 'cluster', 'closed-gates', 'logs', 'interface', 'inputs']
 const PROBE_RUNS = 3
 
 async function recordInterface(name: Release, release: Installation, scratch: string): Promise<void> {
@@ -57,9 +60,7 @@ async function recordInterface(name: Release, release: Installation, scratch: st
 const values = new Command('npm run compat:record --')
   .addOption(new Option('--release <commit>', 'the release to record').choices(RELEASES).makeOptionMandatory())
   .option('--from <dir>', 'use the build of that release in this directory (default: build it from git)')
-  .addOption(
-    new Option('--only <part>', 'record only this part').choices(['data', 'closed-gates', 'interface', 'inputs']),
-  )
+  .addOption(new Option('--only <part>', 'record only this part').choices(PARTS))
   .parse()
   .opts<{ release: Release; from?: string; only?: string }>()
 const scratch = mkdtempSync(join(tmpdir(), 'flockmq-record-'))
@@ -68,12 +69,14 @@ try {
   mkdirSync(fixtureOf(values.release, ''), { recursive: true })
   if (includes('inputs')) await recordInputs(values.release, scratch)
   if (values.only !== 'inputs') {
-    const release = obtainRelease(values.release, values.from, scratch)
+    const release = obtainRelease(values.release, values.from, scratch, { types: includes('interface') })
     if (includes('interface')) await recordInterface(values.release, release, scratch)
     for (const engine of includes('data') ? ENGINES : [])
       await recordDataDirectory(values.release, release, { engine, data: join(scratch, engine) })
+    if (includes('cluster')) await recordKilledCluster(values.release, release)
     if (includes('closed-gates') && values.release === CLOSED_GATES_RELEASES.upgraded)
       await recordClosedGates(obtainRelease(CLOSED_GATES_RELEASES.old, undefined, scratch, { types: false }), release)
+    if (includes('logs')) await recordLogs(values.release, release.root)
   }
 } finally {
   await killNodes()

@@ -11,6 +11,7 @@ export const QUICK: readonly string[] = [
   'clients/conformance/session',
   'clients/conformance/websocket',
   'clients/conformance/will',
+  'compat/logs/replay',
   'deploy/plugin-example',
   'faults/chaos/connectors/recorder',
   'modules/api/api',

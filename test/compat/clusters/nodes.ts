@@ -1,7 +1,7 @@
 /** The nodes of a recorded cluster. Its archive has one data directory for each, named after the node. */
 import { readdirSync } from 'node:fs'
 import type { Fleet } from '../../support/fleet.ts'
-import { isFree } from '../../support/free-ports.ts'
+import { reserve } from '../../support/free-ports.ts'
 import type { NodeProcess } from '../../support/node-process.ts'
 import { ANONYMOUS, extractArchive } from '../archive.ts'
 import type { Installation } from '../installation.ts'
@@ -12,14 +12,14 @@ const ENGINES = ['lmdb', 'rocksdb', 'lmdb']
  * A node remembers its peers' gossip addresses, and tries them at each later start. These ports are below those of
  * `freePort`, so that it never reaches a node of another test.
  */
-const FIRST_GOSSIP_PORT = 9_471
+const FIRST_GOSSIP_PORT = 9_400
 
 /** Starts a new cluster of `release` for a recording, and waits until every node has a replica of each range. */
 export async function startForRecording(fleet: Fleet, release: Installation, count: number): Promise<NodeProcess[]> {
-  const ports = Array.from({ length: count }, (_, i) => FIRST_GOSSIP_PORT + i)
+  const ports: number[] = []
+  for (let port = FIRST_GOSSIP_PORT; ports.length < count; port++) if (await reserve(port)) ports.push(port)
   const set = [`cluster.seeds=${ports.map((port) => `127.0.0.1:${port}`)}`, `cluster.expect=${count}`]
   for (const [i, port] of ports.entries()) {
-    if (!(await isFree(port))) throw new Error(`A recording needs port ${port}, which is in use`)
     await fleet.add([], { ...ANONYMOUS, program: release.program, engine: ENGINES[i]!, set }).reservePorts(port)
   }
   await fleet.startAll()

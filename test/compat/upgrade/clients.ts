@@ -48,6 +48,11 @@ abstract class ReconnectingClient {
     this.#accepted = false
   }
 
+  /** Makes the next CONNACK without a session a problem. */
+  protected expectSession(): void {
+    this.#hasSession = true
+  }
+
   protected send(packet: Packet): void {
     this.#client?.send(packet)
   }
@@ -83,6 +88,12 @@ export interface PublisherOptions {
   inFlightMax: number
 }
 
+export interface PublisherState {
+  published: Published[]
+  /** The packet id and the sequence number of each unfinished publish. */
+  inFlight: [number, number][]
+}
+
 export class Publisher extends ReconnectingClient {
   readonly published: Published[] = []
   acknowledged = 0
@@ -101,6 +112,16 @@ export class Publisher extends ReconnectingClient {
 
   get isIdle(): boolean {
     return this.#inFlight.size === 0
+  }
+
+  save(): PublisherState {
+    return { published: this.published, inFlight: [...this.#inFlight].map(([id, { sequence }]) => [id, sequence]) }
+  }
+
+  restore({ published, inFlight }: PublisherState): void {
+    this.published.push(...published)
+    for (const [id, sequence] of inFlight) this.#inFlight.set(id, published[sequence - 1]!)
+    this.expectSession()
   }
 
   protected override tick(): void {
@@ -151,6 +172,7 @@ export class Publisher extends ReconnectingClient {
 export class Subscriber extends ReconnectingClient {
   isSubscribed = false
   readonly #filter: string
+  readonly #qos: 1 | 2
   readonly #receiver: Receiver
   /** Packet ids of QoS 2 messages that were received and not released yet. */
   readonly #unreleased = new Set<number>()
@@ -163,18 +185,30 @@ export class Subscriber extends ReconnectingClient {
   ) {
     super(id, ports, firstNode, options.protocolVersion)
     this.#filter = options.filter
+    this.#qos = options.receiver.qos ?? 2
     this.#receiver = options.receiver
+  }
+
+  /** Returns the packet ids that await their PUBREL. */
+  save(): number[] {
+    return [...this.#unreleased]
+  }
+
+  restore(unreleased: readonly number[]): void {
+    for (const id of unreleased) this.#unreleased.add(id)
+    this.isSubscribed = true
+    this.expectSession()
   }
 
   protected connected(): void {
     if (!this.isSubscribed)
-      this.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: this.#filter, qos: 2 }] })
+      this.send({ cmd: 'subscribe', messageId: 1, subscriptions: [{ topic: this.#filter, qos: this.#qos }] })
   }
 
   protected receive(packet: Packet): void {
     const messageId = packet.messageId!
     if (packet.cmd === 'suback') {
-      this.isSubscribed = packet.granted[0] === 2
+      this.isSubscribed = packet.granted[0] === this.#qos
       if (!this.isSubscribed) this.move()
     } else if (packet.cmd === 'pubrel') {
       this.#unreleased.delete(messageId)

@@ -15,13 +15,15 @@ export interface Receiver {
   name: string
   /** False for a `$share` group, whose members receive in parallel. */
   ordered: boolean
+  /** The QoS of its subscription. Default: 2. */
+  qos?: 1 | 2
   arrivals: { topic: string; sequence: number; dup: boolean }[]
 }
 
 const keyOf = ({ topic, sequence }: { topic: string; sequence: number }) => `${topic} #${sequence}`
 
 /** Returns the lost, duplicated, reordered and unexpected messages of a receiver that subscribed to all of them. */
-export function violations(published: readonly Published[], { name, ordered, arrivals }: Receiver): string[] {
+export function violations(published: readonly Published[], { name, ordered, qos = 2, arrivals }: Receiver): string[] {
   const byKey = new Map(published.map((message) => [keyOf(message), message]))
   const seen = new Set<string>()
   const highest = new Map<string, number>()
@@ -32,7 +34,7 @@ export function violations(published: readonly Published[], { name, ordered, arr
     if (message === undefined || message.outcome === 'forbidden') found.push(`${name}: unexpected ${key}`)
     else if (seen.has(key)) {
       // A group passes a message on as a new PUBLISH, but a session's retransmission has DUP.
-      const mayRepeat = message.qos === 1 && (arrival.dup || message.wasResent || !ordered)
+      const mayRepeat = Math.min(message.qos, qos) === 1 && (arrival.dup || message.wasResent || !ordered)
       if (!mayRepeat) found.push(`${name}: duplicated ${key}`)
     } else if (ordered && message.outcome === 'acknowledged') {
       const before = highest.get(arrival.topic) ?? 0

@@ -2,41 +2,65 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { until } from '../../support/wait.ts'
 import { Client, type ConnectOptions } from '../client.ts'
-import { Publisher, Subscriber } from './clients.ts'
+import { Publisher, type PublisherState, Subscriber } from './clients.ts'
 import { type Published, type Receiver, violations } from './ledger.ts'
 
 /** Acknowledgements that each publisher must get on each node, at each step of the upgrade. */
 const PROGRESS = 10
 /** How long to watch for duplicates after everything has arrived. */
 const QUIET_MS = 2_000
+const CENTURY_SECONDS = 100 * 365 * 86_400
+
+interface Subscription {
+  filter: string
+  qos: 1 | 2
+}
+
+const SESSION: Subscription = { filter: 'load/#', qos: 2 }
+const SHARED: Subscription = { filter: '$share/workers/load/#', qos: 2 }
+
+/** Further shared subscriptions to `load/#`. */
+export interface Groups {
+  /** Each has a member on every node. */
+  online: readonly Subscription[]
+  /** Each has one member, which returns at the end and must then get every topic in order. */
+  offline: readonly Subscription[]
+}
+
+/** What the clients remember, as JSON. Each list is in the order in which the constructor creates its objects. */
+export interface WorkloadState {
+  step: number
+  wills: Published[]
+  publishers: PublisherState[]
+  subscribers: number[][]
+  arrivals: Receiver['arrivals'][]
+}
 
 export class Workload {
   readonly #ports: readonly number[]
   readonly #publishers: Publisher[] = []
   readonly #retainer: Publisher
   readonly #subscribers: Subscriber[] = []
-  /** Subscribes before the upgrade and returns after it. */
-  readonly #offline: Subscriber
+  /** They subscribe before the upgrade and return after it. */
+  readonly #offline: Subscriber[]
   readonly #receivers: Receiver[] = []
   readonly #wills: Published[] = []
   #step = 0
 
-  constructor(ports: readonly number[]) {
+  constructor(ports: readonly number[], groups: Groups = { online: [], offline: [] }) {
     this.#ports = ports
-    const receiver = (name: string, ordered: boolean) => {
-      this.#receivers.push({ name, ordered, arrivals: [] })
+    const receiver = (name: string, ordered: boolean, qos: 1 | 2) => {
+      this.#receivers.push({ name, ordered, qos, arrivals: [] })
       return this.#receivers.at(-1)!
     }
-    const subscriber = (id: string, node: number, protocolVersion: 4 | 5) =>
-      new Subscriber(id, ports, node, { filter: 'load/#', receiver: receiver(id, true), protocolVersion })
-    const group = {
-      filter: '$share/workers/load/#',
-      receiver: receiver('shared group', false),
-      protocolVersion: 5,
-    } as const
+    const subscriber = (id: string, node: number, protocolVersion: 4 | 5, { filter, qos } = SESSION) =>
+      new Subscriber(id, ports, node, { filter, receiver: receiver(id, true, qos), protocolVersion })
+    for (const [i, { filter, qos }] of [SHARED, ...groups.online].entries()) {
+      const group = { filter, receiver: receiver(filter, false, qos), protocolVersion: 5 } as const
+      for (const node of ports.keys()) this.#subscribers.push(new Subscriber(`member-${i}-${node}`, ports, node, group))
+    }
     for (const node of ports.keys()) {
       this.#subscribers.push(subscriber(`subscriber-${node}`, node, node === 0 ? 4 : 5))
-      this.#subscribers.push(new Subscriber(`member-${node}`, ports, node, group))
       for (const qos of [1, 2] as const) {
         const id = `qos${qos}-${node}`
         this.#publishers.push(
@@ -44,21 +68,50 @@ export class Workload {
         )
       }
     }
-    this.#offline = subscriber('offline', 0, 5)
+    this.#offline = [SESSION, ...groups.offline].map((each, i) => subscriber(`offline-${i}`, 0, 5, each))
     const topic = () => `load/retained/${this.#step}`
     this.#retainer = new Publisher('retainer', ports, 0, { topic, qos: 1, retain: true, inFlightMax: 1 })
     this.#publishers.push(this.#retainer)
   }
 
+  get acknowledged(): number {
+    return this.#publishers.reduce((sum, { acknowledged }) => sum + acknowledged, 0)
+  }
+
   async start(): Promise<void> {
-    const subscribers = [...this.#subscribers, this.#offline]
+    const subscribers = [...this.#subscribers, ...this.#offline]
     for (const subscriber of subscribers) subscriber.start()
     await until('all subscriptions', () => subscribers.every(({ isSubscribed }) => isSubscribed))
-    this.#offline.stop()
+    for (const subscriber of this.#offline) subscriber.stop()
     for (const publisher of this.#publishers) publisher.start()
     // Its delay outlasts the upgrade. It is due when `finish` ends its session.
-    const delayed = await this.#connectWithWill(0, 'delayed', 'acknowledged', { clean: false }, 86_400)
+    const delayed = await this.#connectWithWill(0, 'delayed', 'acknowledged', { clean: false }, CENTURY_SECONDS)
     delayed.drop()
+  }
+
+  /** Stops the clients, and returns their state. Throws if one of them has seen a protocol violation. */
+  save(): WorkloadState {
+    this.stop()
+    const problems = this.#clients.flatMap(({ problems }) => problems)
+    if (problems.length > 0) throw new Error(problems.join('\n'))
+    return {
+      step: this.#step,
+      wills: this.#wills,
+      publishers: this.#publishers.map((publisher) => publisher.save()),
+      subscribers: [...this.#subscribers, ...this.#offline].map((subscriber) => subscriber.save()),
+      arrivals: this.#receivers.map(({ arrivals }) => arrivals),
+    }
+  }
+
+  /** Takes the place of `start`: the clients continue where those of a workload with the same groups have stopped. */
+  resume({ step, wills, publishers, subscribers, arrivals }: WorkloadState): void {
+    this.#step = step
+    this.#wills.push(...wills)
+    for (const [i, publisher] of this.#publishers.entries()) publisher.restore(publishers[i]!)
+    for (const [i, subscriber] of [...this.#subscribers, ...this.#offline].entries())
+      subscriber.restore(subscribers[i]!)
+    for (const [i, receiver] of this.#receivers.entries()) receiver.arrivals = arrivals[i]!
+    for (const client of [...this.#publishers, ...this.#subscribers]) client.start()
   }
 
   /** Moves every client through every node, and makes wills due and withdraws them on each node. */
@@ -72,17 +125,27 @@ export class Workload {
         const leaving = await this.#connectWithWill(node, `withdrawn-${name}`, 'forbidden', { clean })
         await leaving.disconnect()
       }
-      const goals = this.#publishers.map(({ acknowledged }) => acknowledged + PROGRESS)
-      const stuck = () => [
-        ...this.#publishers.filter(({ acknowledged }, i) => acknowledged < goals[i]!),
-        ...this.#subscribers.filter(({ isOnline }) => !isOnline),
-      ]
-      await until(
-        () => `progress of ${stuck().map(({ id }) => id)}`,
-        () => stuck().length === 0,
-      )
-      for (const client of [...this.#publishers, ...this.#subscribers]) client.move()
+      await this.progress()
+      this.move()
     }
+  }
+
+  /** Drops every connection, so that its client continues on the next node. */
+  move(): void {
+    for (const client of [...this.#publishers, ...this.#subscribers]) client.move()
+  }
+
+  /** Waits until every publisher has got further acknowledgements, and every subscriber is online. */
+  async progress(count = PROGRESS): Promise<void> {
+    const goals = this.#publishers.map(({ acknowledged }) => acknowledged + count)
+    const stuck = () => [
+      ...this.#publishers.filter(({ acknowledged }, i) => acknowledged < goals[i]!),
+      ...this.#subscribers.filter(({ isOnline }) => !isOnline),
+    ]
+    await until(
+      () => `progress of ${stuck().map(({ id }) => id)}`,
+      () => stuck().length === 0,
+    )
   }
 
   /** Leaves clients with wills on a node that is about to stop. */
@@ -100,7 +163,7 @@ export class Workload {
     await until('the last acknowledgements', () => this.#publishers.every(({ isIdle }) => isIdle))
     const early = this.#receivers.filter(({ arrivals }) => arrivals.some(({ topic }) => topic === 'load/will/delayed'))
     await (await Client.connect(this.#ports[1]!, 'will-delayed', { clean: true })).disconnect()
-    this.#offline.start()
+    for (const subscriber of this.#offline) subscriber.start()
     const judge = () => this.#receivers.flatMap((receiver) => violations(this.#published, receiver))
     // Judging blocks the subscribers, which run in this process, so it waits until enough messages have arrived.
     const acknowledged = this.#published.filter(({ outcome }) => outcome === 'acknowledged').length
@@ -133,7 +196,7 @@ export class Workload {
   }
 
   get #clients(): (Publisher | Subscriber)[] {
-    return [...this.#publishers, ...this.#subscribers, this.#offline]
+    return [...this.#publishers, ...this.#subscribers, ...this.#offline]
   }
 
   get #published(): Published[] {
