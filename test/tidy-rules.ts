@@ -218,7 +218,13 @@ const READS_SYNCHRONOUSLY: readonly [RegExp, readonly string[]][] = [
   [/\breadBoundedFileSync\b/, ['src/base/io/bounded-read.ts', ...COMMANDS]],
   [
     /\b(readStartupFileSync|readTextFileSync)\b/,
-    ['src/base/io/bounded-read.ts', 'src/base/io/text-file.ts', 'src/config/', ...COMMANDS],
+    [
+      'src/base/io/bounded-read.ts',
+      'src/base/io/text-file.ts',
+      'src/base/net/system-cas.ts',
+      'src/config/',
+      ...COMMANDS,
+    ],
   ],
 ]
 

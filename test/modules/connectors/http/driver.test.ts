@@ -3,14 +3,13 @@ import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import { systemRandom } from '../../../../src/base/time/clock.ts'
 import { kindOf } from '../../../../src/connectors/kinds.ts'
 import { startRunner } from '../../../../src/connectors/runner/index.ts'
 import type { Message } from '../../../../src/domain/message.ts'
 import { decodeForwarded } from '../../../../src/mqtt/codec/index.ts'
-import { trustByDefault } from '../../../support/default-cas.ts'
 import { until } from '../../../support/wait.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
 import { ManualClock, recordingLogger } from '../../plugin/helpers.ts'
@@ -214,7 +213,8 @@ test("without tls.ca, the system's CAs are trusted", async () => {
   const pem = authority.issue('server', '/CN=server')
   const { url } = await startEndpoint(undefined, { cert: readFileSync(pem.cert), key: readFileSync(pem.key) })
   await expect(testConnection({ url })).rejects.toThrow(/SELF_SIGNED|UNABLE_TO_VERIFY/)
-  trustByDefault(authority.ca.cert)
+  vi.stubEnv('SSL_CERT_FILE', authority.ca.cert)
+  onTestFinished(() => void vi.unstubAllEnvs())
   await testConnection({ url })
   const other = new Authority()
   onTestFinished(() => other.remove())

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { connectAsync } from 'mqtt'
 import pg from 'pg'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import { type Clock, systemClock, systemRandom } from '../../../../src/base/time/clock.ts'
 import type { Connector } from '../../../../src/connectors/contract.ts'
@@ -12,7 +12,6 @@ import type { Message } from '../../../../src/domain/message.ts'
 import { type ReceivedMessage, startBroker } from '../../../../src/index.ts'
 import { decodeForwarded, encodeForwarded } from '../../../../src/mqtt/codec/index.ts'
 import { connectPostgres, destroyPostgres } from '../../../../src/postgres-client/postgres.ts'
-import { trustByDefault } from '../../../support/default-cas.ts'
 import { PostgresServer, skipsPostgres } from '../../../support/postgres.ts'
 import { until } from '../../../support/wait.ts'
 import { Authority } from '../../mqtt/listener/harness.ts'
@@ -811,7 +810,8 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', () => {
     ] as const)
       await expect(connect(query, tls, url), query).rejects.toThrow(problem)
     expect(await connect('sslmode=require&sslmode=verify-full', { ca })).toContain('public')
-    trustByDefault(ca)
+    vi.stubEnv('NODE_EXTRA_CA_CERTS', ca)
+    onTestFinished(() => void vi.unstubAllEnvs())
     expect(await connect('sslmode=verify-ca', {})).toContain('public')
     await expect(connect('sslmode=verify-ca', { serverName: 'other.test' })).rejects.toThrow('does not match')
     const options = 'options=-c%20search_path%3Diot'
