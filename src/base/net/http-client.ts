@@ -122,6 +122,7 @@ export class HttpClient {
     const { clock, connectionsMax, deadlineMs } = this.#options
     return new Promise((resolve, reject) => {
       let request: ClientRequest | undefined
+      const failure = new AbortController()
       const settle = () => {
         cancel()
         if (!this.#inFlight.delete(fail)) return false
@@ -132,10 +133,11 @@ export class HttpClient {
         if (!settle()) return
         reject(isClassified(error) ? error : this.#error('UNAVAILABLE', codeOf(error)))
         request?.destroy()
+        failure.abort()
       }
       const send = (): void => {
         try {
-          request = this.#open(body, overrides)
+          request = this.#open(body, overrides, failure.signal)
         } catch (error) {
           return fail(error as Error)
         }
@@ -177,9 +179,13 @@ export class HttpClient {
     if (send !== undefined && this.#waiting.delete(send)) send()
   }
 
-  #open(body: string | Buffer | null, overrides: HttpCallOptions): ClientRequest {
+  #open(body: string | Buffer | null, overrides: HttpCallOptions, failed: AbortSignal): ClientRequest {
     const { send, pathPrefix = '' } = this.#route
-    const options = { ...this.#route.options, headers: { ...this.#route.options.headers, ...overrides.headers } }
+    const options = {
+      ...this.#route.options,
+      failed,
+      headers: { ...this.#route.options.headers, ...overrides.headers },
+    }
     if (overrides.path !== undefined) options.path = pathPrefix + overrides.path
     if (body === null) return send({ ...options, method: overrides.method ?? 'GET' })
     const headers = {
@@ -251,8 +257,7 @@ function retryAfterMs({ 'retry-after': value = '', date = '' }: IncomingHttpHead
 }
 
 function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpClientOptions): Route {
-  const { clock, deadlineMs, connectionsMax } = client
-  const pool = { maxSockets: connectionsMax, maxFreeSockets: FREE_SOCKETS_MAX }
+  const pool = { maxSockets: client.connectionsMax, maxFreeSockets: FREE_SOCKETS_MAX }
   const path = url.pathname + url.search
   const headers = {
     accept: 'application/json',
@@ -271,6 +276,7 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
     const { send, options } = connectTo(url)
     return { send, options: { ...options, ...client.tls, path, headers } }
   }
+  const proxyHeaders = { 'user-agent': userAgent, ...basicCredentials('proxy-authorization', proxy) }
   if (url.protocol === 'http:') {
     // Send an `http:` request to the proxy for forwarding, instead of opening a CONNECT tunnel. Proxies commonly allow
     // tunnels only to port 443.
@@ -283,11 +289,11 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
         ...options,
         servername,
         path: url.origin + path,
-        headers: { host: url.host, ...basicCredentials('proxy-authorization', proxy), ...headers },
+        headers: { host: url.host, ...proxyHeaders, ...headers },
       },
     }
   }
-  const agent = new TunnelAgent(proxy, { ...pool, clock, deadlineMs })
+  const agent = new TunnelAgent(proxy, proxyHeaders, pool)
   return { send: httpsRequest, options: { ...client.tls, host: hostOf(url), port: portOf(url), path, headers, agent } }
 }
 
@@ -316,7 +322,6 @@ function isClassified(error: Error): boolean {
 }
 
 /** Returns the system error code, such as ECONNREFUSED, or else the message. */
-function codeOf({ code, message, statusCode }: NodeJS.ErrnoException & { statusCode?: number }): string {
-  if (code !== 'ERR_PROXY_TUNNEL') return code ?? message
-  return statusCode === undefined ? message : `the proxy refused with status ${statusCode}`
+function codeOf(error: Error): string {
+  return (error as NodeJS.ErrnoException).code ?? error.message
 }

@@ -1,9 +1,9 @@
-import { Agent, type RequestOptions } from 'node:https'
+import { once } from 'node:events'
+import { request as httpRequest } from 'node:http'
+import { Agent, type AgentOptions, request as httpsRequest, type RequestOptions } from 'node:https'
 import { BlockList, isIP } from 'node:net'
-import { unescape as percentDecode } from 'node:querystring'
 import type { Duplex } from 'node:stream'
 import { BrokerError } from '../errors.ts'
-import type { Clock } from '../time/clock.ts'
 import { isLoopback } from './loopback.ts'
 
 export type Variables = Readonly<Record<string, string | undefined>>
@@ -56,53 +56,47 @@ function isInRange(host: string, range: string): boolean {
   return list.check(host, family)
 }
 
-interface TunnelOptions {
-  clock: Clock
-  /** Time limit for opening a tunnel, including its TLS handshake. */
-  deadlineMs: number
-  maxSockets: number
-  maxFreeSockets: number
+interface TunneledRequest extends RequestOptions {
+  /** Closes the request's tunnel while it is being opened. Node.js does not pass `signal` on to an agent. */
+  failed?: AbortSignal
 }
 
 /**
- * Reaches HTTPS servers through a proxy's CONNECT tunnels. Node.js opens them. This class closes those that it would leave
- * open: a refused one, and one that is still pending at the deadline or when the agent is destroyed.
+ * Reaches HTTPS servers through a proxy's CONNECT tunnels. The option `proxyEnv` of Node.js does not fit: it sends an
+ * `https` proxy no server name (SNI), and leaves a tunnel open after its request has failed.
  */
 export class TunnelAgent extends Agent {
-  readonly #clock: Clock
-  readonly #deadlineMs: number
-  readonly #pending = new Set<Duplex>()
+  readonly #proxy: URL
+  readonly #headers: Record<string, string>
 
-  constructor(proxy: URL, { clock, deadlineMs, ...pool }: TunnelOptions) {
-    // Node.js throws on a `%` that begins no escape.
-    const [username, password] = [proxy.username, proxy.password].map((text) => encodeURIComponent(percentDecode(text)))
-    super({
-      ...pool,
-      keepAlive: true,
-      proxyEnv: { https_proxy: `${proxy.protocol}//${username}:${password}@${proxy.host}` },
+  /** @param headers those of the CONNECT request */
+  constructor(proxy: URL, headers: Record<string, string>, pool: AgentOptions) {
+    super({ ...pool, keepAlive: true })
+    this.#proxy = proxy
+    this.#headers = headers
+  }
+
+  override createConnection(target: TunneledRequest, opened: (error: Error | null, tunnel: Duplex) => void): undefined {
+    this.#open(target).then((tunnel) => opened(null, tunnel), opened as (error: Error) => void)
+  }
+
+  async #open({ failed, ...target }: TunneledRequest): Promise<Duplex> {
+    failed?.throwIfAborted()
+    const authority = `${isIP(target.host!) === 6 ? `[${target.host}]` : target.host}:${target.port}`
+    const request = (this.#proxy.protocol === 'https:' ? httpsRequest : httpRequest)({
+      host: hostOf(this.#proxy),
+      port: portOf(this.#proxy),
+      servername: serverNameOf(hostOf(this.#proxy)),
+      method: 'CONNECT',
+      path: authority,
+      headers: { ...this.#headers, host: authority, connection: 'keep-alive' },
+      agent: false,
+      signal: failed,
     })
-    this.#clock = clock
-    this.#deadlineMs = deadlineMs
-  }
-
-  override createConnection(options: RequestOptions, opened?: (error: Error | null, tunnel: Duplex) => void): Duplex {
-    const settle = () => {
-      cancel()
-      this.#pending.delete(socket)
-    }
-    const socket = super.createConnection(options, (error, tunnel) => {
-      settle()
-      if (error) socket.destroy()
-      opened?.(error, tunnel)
-    })!
-    const cancel = this.#clock.after(this.#deadlineMs, () => socket.destroy())
-    this.#pending.add(socket.once('close', settle))
-    return socket
-  }
-
-  override destroy(): void {
-    for (const socket of this.#pending) socket.destroy()
-    super.destroy()
+    const [{ statusCode }, socket] = await once(request.on('error', () => {}).end(), 'connect')
+    if (statusCode === 200) return super.createConnection({ ...target, socket } as RequestOptions)!
+    socket.destroy()
+    throw new Error(`the proxy refused with status ${statusCode}`)
   }
 }
 

@@ -38,13 +38,9 @@ export async function callAt(port: number): Promise<HttpClientResponse> {
 
 /** Sends a request through a proxy at the port. */
 export async function tunnelAt(port: number): Promise<void> {
-  const agent = new TunnelAgent(new URL(`http://127.0.0.1:${port}`), {
-    clock: systemClock,
-    deadlineMs: DEADLINE_MS,
-    maxSockets: 1,
-    maxFreeSockets: 1,
-  })
-  const sent = request({ protocol: 'https:', host: '127.0.0.1', port, agent }).on('error', () => {})
+  const agent = new TunnelAgent(new URL(`http://127.0.0.1:${port}`), {}, { maxSockets: 1 })
+  const options = { protocol: 'https:', host: '127.0.0.1', port, agent, failed: AbortSignal.timeout(DEADLINE_MS) }
+  const sent = request(options).on('error', () => {})
   await once(sent.end(), 'response').finally(() => agent.destroy())
 }
 

@@ -1,8 +1,8 @@
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
-import { createServer, type IncomingMessage, type RequestListener, type Server } from 'node:http'
+import { createServer, type IncomingMessage, type RequestListener } from 'node:http'
 import { createServer as createHttpsServer } from 'node:https'
-import { type AddressInfo, connect, type Socket } from 'node:net'
+import { type AddressInfo, connect, type Server, type Socket } from 'node:net'
 import tls from 'node:tls'
 import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { HttpClient, type HttpClientOptions } from '../../../../src/base/net/http-client.ts'
@@ -184,6 +184,19 @@ describe('proxy variables', () => {
     )
   })
 
+  test('an HTTPS proxy is sent its own name', async () => {
+    const names: string[] = []
+    const proxy = tls.createServer({
+      SNICallback: (name, done) => {
+        names.push(name)
+        done(new Error('unknown name'))
+      },
+    })
+    const client = clientOf('https://hooks.test', { HTTPS_PROXY: `https://localhost:${await listen(proxy)}` })
+    await expect(client.call('{}')).rejects.toThrow('through the proxy localhost')
+    expect(names).toEqual(['localhost'])
+  })
+
   test("a silent proxy does not keep the connection, and a proxy's 403 is not the server's", async () => {
     const clock = new ManualClock()
     const { server, host } = await serve()
@@ -209,6 +222,21 @@ describe('proxy variables', () => {
     await ended
   })
 
+  test('a call that first waited for a connection closes its pending tunnel at its own deadline', async () => {
+    const clock = new ManualClock()
+    const { server, host } = await serve()
+    const client = clientOf('https://hooks.test', { HTTPS_PROXY: host }, { clock })
+    const calls = [client.call('{}').catch(String)]
+    await once(server, 'connect')
+    clock.advance(1)
+    calls.push(client.call('{}').catch(String))
+    clock.advance(19_999)
+    const [, second] = await once(server, 'connect')
+    clock.advance(1)
+    await once(second.resume(), 'end')
+    for (const error of await Promise.all(calls)) expect(error).toContain('no response within')
+  })
+
   test('no tunnel is opened for a call that ended while it waited for a connection', async () => {
     const { server, host } = await serve()
     const client = clientOf('https://hooks.test', { HTTPS_PROXY: host })
@@ -230,7 +258,7 @@ test.each([
   ['headers', callAt, 'HTTP/1.1 200 OK\r\nA: ', 'HPE_HEADER_OVERFLOW'],
   ['a body', callAt, 'HTTP/1.1 200 OK\r\n\r\n', 'longer than 65536 bytes'],
   ['another protocol', callAt, 'HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n', 'status 101'],
-  ["a proxy's headers", tunnelAt, 'HTTP/1.1 200 OK\r\nA: ', 'headers exceeded'],
+  ["a proxy's headers", tunnelAt, 'HTTP/1.1 200 OK\r\nA: ', 'Header overflow'],
 ])('an endless response fails long before its deadline: %s', async (_what, call, start, cause) => {
   const respond = (socket: Socket): void => {
     socket.once('data', () => socket.write(start, () => flood(socket, Buffer.alloc(4096, 'x'))))
