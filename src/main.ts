@@ -11,7 +11,7 @@ if (major < 26 || (major === 26 && minor < 15))
   )
 
 const { cacheCompiledCode } = await import('./cli/compile-cache.ts')
-cacheCompiledCode()
+cacheCompiledCode(process.argv[2])
 const { EXIT, exitAfterOutput, run } = await import('./cli/index.ts')
 
 // The `flockmq` command starts through /bin/sh, which may drop environment variables with `-` or `.` in their names. To

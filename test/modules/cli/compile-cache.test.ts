@@ -14,15 +14,23 @@ beforeEach(() => {
 afterEach(() => rmSync(temporary, { recursive: true }))
 
 /** Runs a command, and returns the number of files that are then in the temporary directory. */
-async function filesAfterCommand(): Promise<number> {
-  const finished = await runCli(['--version'], { env: { TMPDIR: temporary, NODE_COMPILE_CACHE: '' } })
+async function filesAfterCommand(args = ['--version'], TMPDIR = temporary): Promise<number> {
+  const finished = await runCli(args, { env: { TMPDIR, NODE_COMPILE_CACHE: '' } })
   expect(finished).toMatchObject({ code: 0, stderr: '' })
   return readdirSync(temporary, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile()).length
 }
 
-test('a command caches its compiled code in a directory of its user', async () => {
+test('a command caches its compiled code in a directory of its user, and deletes that of other installations', async () => {
   expect(await filesAfterCommand()).toBeGreaterThan(0)
   expect(statSync(cache).mode & 0o777).toBe(0o700)
+  const own = readdirSync(cache)
+  mkdirSync(join(cache, 'other/version'), { recursive: true })
+  await filesAfterCommand()
+  expect(readdirSync(cache)).toEqual(own)
+})
+
+test('a node has no cache', async () => {
+  expect(await filesAfterCommand(['start', '--help'])).toBe(0)
 })
 
 test('a directory that others can write to is not used', async () => {
@@ -34,6 +42,11 @@ test('a directory that others can write to is not used', async () => {
 test('a symbolic link is not followed', async () => {
   symlinkSync(mkdtempSync(join(temporary, 'other-')), cache)
   expect(await filesAfterCommand()).toBe(0)
+})
+
+test('a command runs without a temporary directory, and does not create it', async () => {
+  await filesAfterCommand(['--version'], join(temporary, 'missing'))
+  expect(readdirSync(temporary)).toEqual([])
 })
 
 test('a command runs if the directory cannot be created', async () => {
