@@ -83,7 +83,7 @@ export async function chooseAuth(
     case 'postgres': {
       if (!choice.authPostgres?.url) throw missing(auth, 'no URL is given in plugins.authPostgres.url')
       const { PostgresAuth } = await import('./postgres/auth.ts')
-      const context = { guard, certificates, passwords }
+      const context = { guard, certificates, passwords, environment: choice.http }
       return { plugin: new PostgresAuth(choice.authPostgres, context), trusted: true }
     }
     case 'file': {

@@ -85,7 +85,7 @@ function withTrustAdvice(error: NodeJS.ErrnoException): Error {
 }
 
 function trustIn(path: string | null): ConnectionOptions {
-  if (path === null) return { ca: systemCas() }
+  if (path === null) return { ca: systemCas(process.env) }
   const ca = readBoundedFileSync(path, PEM_BYTES_MAX)
   const { publicKey } = new X509Certificate(ca)
   return {

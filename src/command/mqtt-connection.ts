@@ -83,7 +83,7 @@ export function parseBrokerUrl(text: string): URL {
 export function transportOf({ ca, cert, key, insecure }: AccessFlags, url: URL): TransportOptions {
   if (url.protocol === 'mqtt:' || url.protocol === 'mqtt+unix:') return { tls: {}, caSetting: '--ca' }
   const tls = {
-    ca: ca === undefined ? systemCas() : readFile(ca),
+    ca: ca === undefined ? systemCas(process.env) : readFile(ca),
     ...(cert === undefined ? {} : { cert: readFile(cert) }),
     ...(key === undefined ? {} : { key: readFile(key) }),
     rejectUnauthorized: insecure !== true,

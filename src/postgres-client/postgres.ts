@@ -8,6 +8,7 @@ import type { Client, ClientConfig } from 'pg'
 import { BrokerError, errorMessage } from '../base/errors.ts'
 import { pg } from '../base/io/libraries.ts'
 import { loadTls, TLS_OPTIONS } from '../base/net/client-tls.ts'
+import type { HttpEnvironment } from '../base/net/http-client.ts'
 import type { OptionTable, OptionValues } from '../base/options/option.ts'
 import { type PostgresUrl, parsePostgresUrl } from './postgres-url.ts'
 import { guardPostgres } from './postgres-wire.ts'
@@ -99,6 +100,8 @@ export interface PostgresContext {
   connectTimeoutMs: number
   /** The name in `pg_stat_activity`, unless the URL has an `application_name`. */
   applicationName: string
+  /** Selects the system's CA certificates. */
+  environment?: HttpEnvironment | undefined
 }
 
 /**
@@ -220,7 +223,7 @@ async function settingsOf(options: PostgresOptions, context: PostgresContext): P
     const verify = options.tls.verify || (sslMode === 'require' && options.tls.ca !== null)
     // Without a CA of its own, `verify-ca` would accept any publicly signed certificate.
     const checksName = options.tls.verify && (sslMode !== 'verify-ca' || options.tls.ca === null)
-    const tls = await loadTls({ ...options.tls, verify })
+    const tls = await loadTls({ ...options.tls, verify }, context.environment)
     // `pg` replaces `servername` with the host, so the expected name is checked here.
     const name = tls.servername ?? host
     ssl = { ...tls, checkServerIdentity: (_host, peer) => (checksName ? checkServerIdentity(name, peer) : undefined) }

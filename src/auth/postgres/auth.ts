@@ -1,5 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import type { HttpEnvironment } from '../../base/net/http-client.ts'
 import type { TenantId } from '../../domain/ids.ts'
 import { DEFAULT_TENANT } from '../../domain/ids.ts'
 import type { AuthPlugin, AuthRequest, AuthResult, Permissions } from '../../plugin/contract.ts'
@@ -22,6 +23,7 @@ export interface PostgresAuthContext {
   certificates?: ((listener: string) => CertificateMapping) | undefined
   /** A checker that is shared with other providers. Its owner reports its metrics. */
   passwords?: PasswordChecker | undefined
+  environment?: HttpEnvironment | undefined
 }
 
 type PasswordLogin = Pick<PasswordCheck, 'request' | 'wait'>
@@ -55,7 +57,7 @@ export class PostgresAuth implements AuthPlugin, MetricSource {
   constructor(options: AuthPostgresOptions, context: PostgresAuthContext) {
     const [problem] = checkPostgresOptions(options)
     if (problem !== undefined) throw new BrokerError('CONFIG_INVALID', problem)
-    const { guard } = context
+    const { guard, environment } = context
     const { clock, deadlineMs = DEADLINE_MS } = guard
     const compile = (query: string | null, rowsMax: number) =>
       query === null ? null : (compileStatement(query, rowsMax) as Statement)
@@ -66,7 +68,7 @@ export class PostgresAuth implements AuthPlugin, MetricSource {
     this.#acl = compile(options.aclQuery, ACL_ROWS_MAX + 1)
     this.#usesAddress = [this.#login, this.#superuser, this.#acl].some((each) => each?.parameters.includes('peerhost'))
     const timeoutMs = Math.ceil(deadlineMs * OPERATION_SHARE)
-    this.#database = new Database({ ...options, url: options.url!, clock, timeoutMs })
+    this.#database = new Database({ ...options, url: options.url!, clock, timeoutMs, environment })
     this.#guard = new PluginGuard('postgres-queries', { ...guard, deadlineMs: deadlineMs * LOGIN_SHARE })
     this.#passwords = context.passwords ?? new PasswordChecker({ clock })
     this.#logins = new RememberedLogins(options, clock)

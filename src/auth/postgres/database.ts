@@ -2,6 +2,7 @@ import type { Client, QueryResult } from 'pg'
 import { BrokerError } from '../../base/errors.ts'
 import { pg } from '../../base/io/libraries.ts'
 import type { MetricSink } from '../../base/metrics.ts'
+import type { HttpEnvironment } from '../../base/net/http-client.ts'
 import { InvalidPluginResponse } from '../../base/net/invalid-response.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import {
@@ -20,6 +21,7 @@ export interface DatabaseOptions extends PostgresOptions {
   connectionsMax: number
   /** The limit for each of waiting for a connection, opening one, and running a query. */
   timeoutMs: number
+  environment: HttpEnvironment | undefined
 }
 
 const WAITING_MAX = 5_000
@@ -111,8 +113,8 @@ export class Database {
     idle?.cancelTimer()
     if (idle !== undefined) return idle.client
     if (this.#closed) throw new BrokerError('CLOSED', 'The node is stopping')
-    const { timeoutMs: connectTimeoutMs } = this.#options
-    const context = { connectTimeoutMs, applicationName: 'flockmq-auth' }
+    const { timeoutMs: connectTimeoutMs, environment } = this.#options
+    const context = { connectTimeoutMs, environment, applicationName: 'flockmq-auth' }
     const client = await connectPostgres(this.#options, context)
     this.#open.add(client)
     // `error` comes first when the server ends a session, and the connection is unusable from then on.

@@ -5,6 +5,7 @@ import { BrokerError, errorMessage } from '../errors.ts'
 import { PEM_BYTES_MAX, readRegularFile } from '../io/bounded-read.ts'
 import { explainedMessage } from '../io/permissions.ts'
 import type { OptionTable, OptionValues } from '../options/option.ts'
+import type { HttpEnvironment } from './http-client.ts'
 import { systemCas } from './system-cas.ts'
 
 /** The TLS options of an outgoing connection. The files must exist on every node that connects. */
@@ -54,12 +55,15 @@ const CONTEXTS_MAX = 32
 const contexts = new Map<string, SecureContext>()
 
 /** Reads and checks the TLS files. Call it for every connection, to pick up renewed certificates. */
-export async function loadTls(options: OptionValues<typeof TLS_OPTIONS>): Promise<ClientTls> {
+export async function loadTls(
+  options: OptionValues<typeof TLS_OPTIONS>,
+  environment?: HttpEnvironment,
+): Promise<ClientTls> {
   const pems: Pems = {}
   for (const name of ['ca', 'cert', 'key'] as const) {
     if (options[name] !== null) pems[name] = await readPem(name, options[name])
   }
-  if (options.verify) pems.ca ??= systemCas()
+  if (options.verify) pems.ca ??= systemCas(environment?.variables ?? {})
   const tls: ClientTls = { secureContext: contextOf(pems), rejectUnauthorized: options.verify }
   if (options.serverName !== null) tls.servername = options.serverName
   return tls

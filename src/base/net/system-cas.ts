@@ -2,6 +2,7 @@ import { existsSync, statSync } from 'node:fs'
 import { rootCertificates } from 'node:tls'
 import { PEM_BYTES_MAX, withoutStalling } from '../io/bounded-read.ts'
 import { readTextFileSync } from '../io/text-file.ts'
+import type { HttpEnvironment } from './http-client.ts'
 
 /** The CA bundles of Debian and Alpine, Red Hat, SUSE, and macOS and the BSDs. */
 const BUNDLES = [
@@ -22,8 +23,8 @@ let cached = { versions: '', pem: '' }
  * `tls.getCACertificates` does not fit: it keeps trusting a CA that was removed, and adds all of `/etc/ssl/certs` to
  * `SSL_CERT_FILE`.
  */
-export function systemCas(): string {
-  const { SSL_CERT_FILE = '', NODE_EXTRA_CA_CERTS = '' } = process.env
+export function systemCas(variables: HttpEnvironment['variables']): string {
+  const { SSL_CERT_FILE = '', NODE_EXTRA_CA_CERTS = '' } = variables
   const bundle = [SSL_CERT_FILE, ...BUNDLES].find((path) => existsSync(path)) ?? ''
   const files = [bundle, NODE_EXTRA_CA_CERTS].filter((path) => existsSync(path))
   const versions = JSON.stringify(files.map((path) => [path, statSync(path).mtimeMs]))

@@ -61,7 +61,7 @@ export const httpDriver: ConnectorDriver<HttpDefinition> = {
 
 async function createClient(context: DriverContext<HttpDefinition>): Promise<HttpClient> {
   const { url, tls: tlsOptions, timeoutMs } = context.connector.definition
-  const tls = await loadTls(tlsOptions)
+  const tls = await loadTls(tlsOptions, context.httpEnvironment)
   context.signal.throwIfAborted()
   return new HttpClient({
     clock: context.clock,

@@ -55,9 +55,14 @@ export const kafkaDriver: ConnectorDriver<KafkaDefinition> = {
   },
 }
 
-async function connect({ connector, clock, signal }: DriverContext<KafkaDefinition>): Promise<KafkaClient> {
+async function connect({
+  connector,
+  clock,
+  signal,
+  httpEnvironment,
+}: DriverContext<KafkaDefinition>): Promise<KafkaClient> {
   const { definition } = connector
-  const tls = definition.tls.enabled ? await loadTls(definition.tls) : undefined
+  const tls = definition.tls.enabled ? await loadTls(definition.tls, httpEnvironment) : undefined
   return KafkaClient.connect({ definition, clientId: `flockmq-${connector.name}`, tls, clock }, signal)
 }
 

@@ -134,10 +134,10 @@ function adviceOf(error: unknown, { version }: Connect): string {
   return refused && version === 5 ? '; set protocol to 3.1.1' : ''
 }
 
-async function transportOf({ connector }: DriverContext<MqttDefinition>): Promise<TransportOptions> {
+async function transportOf({ connector, httpEnvironment }: DriverContext<MqttDefinition>): Promise<TransportOptions> {
   const { tls, protocol } = connector.definition
   const alpn = tls.alpn === null ? {} : { ALPNProtocols: [tls.alpn] }
   // An MQTT 3.1.1 broker does not know the bridge's size limit, and a WebSocket message cannot be skipped unread.
   const limit = protocol === 5 ? {} : { webSocketBytesMax: PROTOCOL_PACKET_BYTES_MAX }
-  return { tls: { ...(await loadTls(tls)), ...alpn }, caSetting: 'tls.ca', ...limit }
+  return { tls: { ...(await loadTls(tls, httpEnvironment)), ...alpn }, caSetting: 'tls.ca', ...limit }
 }

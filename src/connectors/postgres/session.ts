@@ -17,12 +17,13 @@ export class Session {
 
   /** `context.signal` closes the session. */
   static async open(context: DriverContext<PostgresDefinition>): Promise<Session> {
-    const { connector, signal } = context
+    const { connector, httpEnvironment: environment, signal } = context
     const { definition, tenant, name } = connector
     const applicationName = `flockmq ${tenant}/${name}`
     const client = await connectPostgres(definition, {
       connectTimeoutMs: definition.timeoutMs,
       applicationName,
+      environment,
     })
     if (signal.aborted) destroyPostgres(client)
     signal.throwIfAborted()

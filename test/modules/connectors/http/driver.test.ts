@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { expect, onTestFinished, test, vi } from 'vitest'
+import { expect, onTestFinished, test } from 'vitest'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import { systemRandom } from '../../../../src/base/time/clock.ts'
 import { kindOf } from '../../../../src/connectors/kinds.ts'
@@ -36,9 +36,9 @@ function run(options: object, ...messages: Message[]) {
   }
 }
 
-async function testConnection(options: object): Promise<void> {
+async function testConnection(options: object, variables = {}): Promise<void> {
   const context = {
-    httpEnvironment: { userAgent: 'test', variables: {} },
+    httpEnvironment: { userAgent: 'test', variables },
     clusterId: 'c',
     clock: new ManualClock(),
     logger: silentLogger,
@@ -213,12 +213,13 @@ test("without tls.ca, the system's CAs are trusted", async () => {
   const pem = authority.issue('server', '/CN=server')
   const { url } = await startEndpoint(undefined, { cert: readFileSync(pem.cert), key: readFileSync(pem.key) })
   await expect(testConnection({ url })).rejects.toThrow(/SELF_SIGNED|UNABLE_TO_VERIFY/)
-  vi.stubEnv('SSL_CERT_FILE', authority.ca.cert)
-  onTestFinished(() => void vi.unstubAllEnvs())
-  await testConnection({ url })
+  const variables = { SSL_CERT_FILE: authority.ca.cert }
+  await testConnection({ url }, variables)
   const other = new Authority()
   onTestFinished(() => other.remove())
-  await expect(testConnection({ url, tls: { ca: other.ca.cert } })).rejects.toThrow(/SELF_SIGNED|UNABLE_TO_VERIFY/)
+  await expect(testConnection({ url, tls: { ca: other.ca.cert } }, variables)).rejects.toThrow(
+    /SELF_SIGNED|UNABLE_TO_VERIFY/,
+  )
 })
 
 test('the connection test checks the credentials without posting', async () => {

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { connectAsync } from 'mqtt'
 import pg from 'pg'
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import { type Clock, systemClock, systemRandom } from '../../../../src/base/time/clock.ts'
 import type { Connector } from '../../../../src/connectors/contract.ts'
@@ -788,9 +788,11 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', () => {
   test('sslmode verifies what it promises, and channel binding and options take effect', async () => {
     await db.query("CREATE ROLE plain LOGIN PASSWORD 'password'; CREATE ROLE trusted LOGIN")
     const [ca, otherCa] = [authority.ca.cert, new Authority().ca.cert]
+    const trusted: Record<string, string> = {}
+    const environment = { variables: trusted, userAgent: 'test' }
     const connect = async (query: string, tls: object, url = db.url) => {
       const options = { url: `${url}?${query}`, password: null, tls: { ...connectorFor('t').definition.tls, ...tls } }
-      const client = await connectPostgres(options, { connectTimeoutMs: 30_000, applicationName: 'test' })
+      const client = await connectPostgres(options, { connectTimeoutMs: 30_000, applicationName: 'test', environment })
       onTestFinished(() => destroyPostgres(client))
       return (await client.query('SHOW search_path')).rows[0].search_path
     }
@@ -810,8 +812,7 @@ describe.skipIf(skipsPostgres())('the PostgreSQL connector', () => {
     ] as const)
       await expect(connect(query, tls, url), query).rejects.toThrow(problem)
     expect(await connect('sslmode=require&sslmode=verify-full', { ca })).toContain('public')
-    vi.stubEnv('NODE_EXTRA_CA_CERTS', ca)
-    onTestFinished(() => void vi.unstubAllEnvs())
+    trusted.NODE_EXTRA_CA_CERTS = ca
     expect(await connect('sslmode=verify-ca', {})).toContain('public')
     await expect(connect('sslmode=verify-ca', { serverName: 'other.test' })).rejects.toThrow('does not match')
     const options = 'options=-c%20search_path%3Diot'
