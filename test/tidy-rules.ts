@@ -150,10 +150,17 @@ export function checkSource(path: string, text: string): string[] {
     ...checkGateReads(path, text),
     ...checkOwnTimers(path, text),
     ...checkWholeReads(path, text),
+    ...checkLookups(path, text),
     ...checkInternals(path, text),
     ...checkPromiseTests(path, text),
     ...checkText(path, text),
   ]
+}
+
+/** A lookup that bypasses `resolveHost` could hold the threads of the system's resolver, or wait for them. */
+function checkLookups(path: string, text: string): string[] {
+  const isWrong = /'node:dns\b/.test(text) && !isIn(path, ['src/base/net/resolve-host.ts', ...COMMANDS])
+  return isWrong ? [`${path}: looks up a name without base/net/resolve-host.ts`] : []
 }
 
 /** A program that embeds the broker may have replaced the global `Promise`. */

@@ -149,6 +149,8 @@ export const FEATURE_GATES = {
   'default-role': '0.9.0',
   /** Adds `purgeUpTo` to the command `discard`. */
   'bounded-purge': '0.9.0',
+  /** Adds the option `cleanSession` to a bridge's record. */
+  'clean-bridges': '0.9.0',
 } as const satisfies Record<string, GateRelease>
 
 export type Gate = keyof typeof FEATURE_GATES

@@ -1,13 +1,17 @@
-import { X509Certificate } from 'node:crypto'
+import { type KeyObject, X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { type ClientRequest, type IncomingMessage, request } from 'node:http'
 import { request as requestOverTls } from 'node:https'
-import { type ConnectionOptions, checkServerIdentity, connect, type TLSSocket } from 'node:tls'
+import type { Socket } from 'node:net'
+import { type ConnectionOptions, checkServerIdentity, type TLSSocket } from 'node:tls'
 import { PEM_BYTES_MAX, readBoundedFileSync } from '../base/io/bounded-read.ts'
+import { dial, startTls } from '../base/net/dial.ts'
+import { hostOf, portOf } from '../base/net/http-proxy.ts'
 import { systemCas } from '../base/net/system-cas.ts'
 
 const UNTRUSTED_CODES = ['DEPTH_ZERO_SELF_SIGNED_CERT', 'SELF_SIGNED_CERT_IN_CHAIN', 'UNABLE_TO_VERIFY_LEAF_SIGNATURE']
 const DATE_CODES = ['CERT_HAS_EXPIRED', 'CERT_NOT_YET_VALID']
+const HTTP_PORT = 80
 const HTTPS_PORT = 443
 
 export interface HttpRequest {
@@ -31,28 +35,36 @@ export async function openHttp(
   { cert, body, unverified, ...options }: HttpRequest,
 ): Promise<IncomingMessage> {
   const given = { ...options, path: rawPath(url) }
-  if (!url.startsWith('https:')) return await send(request(url, { agent: false, ...given }), body)
+  const host = hostOf(new URL(url))
+  const connect = () => dial({ host, port: portOf(new URL(url)) }, options.signal)
+  const sendOn = (socket: Socket, open = requestOverTls, defaultPort = HTTPS_PORT) => {
+    try {
+      return send(open(url, { createConnection: () => socket, defaultPort, ...given }), body)
+    } catch (error) {
+      socket.destroy()
+      throw error
+    }
+  }
+  if (!url.startsWith('https:')) return await sendOn(await connect(), request, HTTP_PORT)
   const trust = unverified ? { rejectUnauthorized: false } : trustIn(cert)
   try {
-    return await send(requestOverTls(url, { agent: false, ...given, ...trust }), body)
+    return await sendOn(startTls(await connect(), host, trust))
   } catch (error) {
     if (cert === null || !DATE_CODES.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
-    const socket = await connectPinned(new URL(url), cert, options.signal)
-    if (socket === null) throw error
-    return await send(requestOverTls(url, { createConnection: () => socket, defaultPort: HTTPS_PORT, ...given }), body)
+    const { publicKey } = new X509Certificate(readBoundedFileSync(cert, PEM_BYTES_MAX))
+    const socket = startTls(await connect(), host, { rejectUnauthorized: false })
+    if (!(await hasKey(socket, publicKey, options.signal))) throw error
+    return await sendOn(socket)
   }
 }
 
-/** Returns a connection if the server has the key of the first certificate in `path`. Nothing is sent before that check. */
-async function connectPinned({ hostname, port }: URL, path: string, signal: AbortSignal): Promise<TLSSocket | null> {
-  const { publicKey } = new X509Certificate(readBoundedFileSync(path, PEM_BYTES_MAX))
-  const host = hostname.replace(/^\[|\]$/g, '')
-  const socket = connect({ host, port: Number(port || HTTPS_PORT), rejectUnauthorized: false })
+/** Returns whether the server has this key, and otherwise closes the connection. Nothing is sent before that check. */
+async function hasKey(socket: TLSSocket, publicKey: KeyObject, signal: AbortSignal): Promise<boolean> {
   let isPinned = false
   try {
     await once(socket, 'secureConnect', { signal })
     isPinned = socket.getPeerX509Certificate()?.publicKey.equals(publicKey) === true
-    return isPinned ? socket : null
+    return isPinned
   } finally {
     if (!isPinned) socket.destroy()
   }

@@ -1,8 +1,10 @@
 import { once } from 'node:events'
-import { connect as connectSocket, isIP } from 'node:net'
+import { connect } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { type ConnectionOptions, connect as connectTls } from 'node:tls'
+import type { ConnectionOptions } from 'node:tls'
 import { BrokerError } from '../base/errors.ts'
+import type { ClientTls } from '../base/net/client-tls.ts'
+import { dial, startTls } from '../base/net/dial.ts'
 
 const CONNECT_MS_MAX = 10_000
 /** Maximum size of a received WebSocket message. It may hold several packets of at most 16 MiB. */
@@ -22,10 +24,7 @@ export interface TransportOptions {
    * TLS options for `mqtts://` and `wss://` URLs. SNI defaults to the URL's host name. For `mqtts://`, ALPN defaults to
    * `mqtt`.
    */
-  tls: Pick<
-    ConnectionOptions,
-    'ca' | 'cert' | 'key' | 'secureContext' | 'rejectUnauthorized' | 'servername' | 'ALPNProtocols'
-  >
+  tls: Pick<ConnectionOptions, 'ca' | 'cert' | 'key' | 'ALPNProtocols' | keyof ClientTls>
   /** The flag or configuration key that sets the trusted CA. Errors about an untrusted certificate name it. */
   caSetting: string
   /** Maximum size of a received WebSocket message. Default: 32 MiB. */
@@ -70,16 +69,25 @@ export async function openSocket(
   { tls, caSetting, localAddress, webSocketBytesMax }: TransportOptions,
   abort?: AbortSignal,
 ): Promise<Duplex> {
-  const { socket, opened } = await startConnecting(url, tls, localAddress, webSocketBytesMax)
   const timeout = AbortSignal.timeout(CONNECT_MS_MAX)
   const signal = abort === undefined ? timeout : AbortSignal.any([timeout, abort])
+  let socket: Duplex | undefined
   try {
-    await once(socket, opened, { signal })
+    if (url.protocol === 'mqtt+unix:') {
+      socket = connect(decodeURIComponent(url.pathname))
+      await once(socket, 'connect', { signal })
+    } else if (url.protocol in OMITTED_PORTS) {
+      socket = await startWebSocket(url, tls, localAddress, webSocketBytesMax)
+      await once(socket, 'open', { signal })
+    } else {
+      socket = await dialBroker(url, { ALPNProtocols: ['mqtt'], ...tls }, localAddress, signal)
+      if (url.protocol === 'mqtts:') await once(socket, 'secureConnect', { signal })
+    }
     return socket
   } catch (error) {
     // Destroying a WebSocket during its handshake emits another error event. Ignore it, because the first error is
     // reported below.
-    socket.on('error', () => {}).destroy()
+    socket?.on('error', () => {}).destroy()
     const why = signal.aborted
       ? `timed out${timeout.aborted ? ` after ${CONNECT_MS_MAX / 1000} s` : ''}`
       : reasonOf(error as NodeJS.ErrnoException, caSetting)
@@ -87,45 +95,41 @@ export async function openSocket(
   }
 }
 
-/** Starts connecting. `opened` is the name of the event that the socket emits once it is writable. */
-export async function startConnecting(
+/** Opens the TCP connection, and starts the TLS handshake if the URL asks for one. */
+async function dialBroker(
+  url: URL,
+  tls: TransportOptions['tls'],
+  localAddress: string | undefined,
+  signal: AbortSignal,
+): Promise<Duplex> {
+  const { host, port } = hostAndPort(url)
+  const socket = await dial({ host, port, localAddress }, signal)
+  return url.protocol === 'mqtts:' || url.protocol === 'wss:' ? startTls(socket, host, tls) : socket
+}
+
+/** Starts connecting to a `ws://` or `wss://` URL. The stream emits `open` once it is writable. */
+export async function startWebSocket(
   url: URL,
   tls: TransportOptions['tls'],
   localAddress?: string,
   maxPayload: number = WEBSOCKET_BYTES_MAX,
-): Promise<{ socket: Duplex; opened: string }> {
-  const source = localAddress === undefined ? {} : { localAddress }
-  const { host, port } = hostAndPort(url)
-  if (url.protocol === 'mqtt+unix:')
-    return { socket: connectSocket(decodeURIComponent(url.pathname)), opened: 'connect' }
-  if (url.protocol === 'mqtt:')
-    return { socket: connectSocket({ host, port, noDelay: true, ...source }), opened: 'connect' }
-  if (url.protocol === 'mqtts:') {
-    return {
-      socket: connectTls({
-        host,
-        port,
-        servername: isIP(host) === 0 ? host : '',
-        ALPNProtocols: ['mqtt'],
-        ...tls,
-        ...source,
-      }).setNoDelay(),
-      opened: 'secureConnect',
-    }
-  }
+): Promise<Duplex> {
+  const { port } = hostAndPort(url)
+  const closed = new AbortController()
   const { createWebSocketStream, WebSocket } = await import('ws')
   const address = `${url.protocol}//${url.hostname}:${port}${url.pathname === '/' ? '/mqtt' : url.pathname}${url.search}`
   const socket = new WebSocket(address, 'mqtt', {
-    ...tls,
-    ...source,
+    createConnection: ((_options: unknown, done: (error: Error | null, socket?: Duplex) => void) => {
+      dialBroker(url, tls, localAddress, closed.signal).then((opened) => done(null, opened), done)
+    }) as never,
     maxPayload,
     perMessageDeflate: false,
     // ws would fail the handshake on an interim response, such as a proxy's 103, which HTTP clients must pass over.
     finishRequest: (request) => request.removeAllListeners('information').end(),
   })
   const stream = createWebSocketStream(socket)
-  socket.once('open', () => stream.emit('open'))
-  return { socket: stream, opened: 'open' }
+  socket.once('open', () => stream.emit('open')).once('close', () => closed.abort())
+  return stream
 }
 
 const REASONS: Readonly<Record<string, string>> = {
@@ -141,7 +145,6 @@ function reasonOf({ code = '', message }: NodeJS.ErrnoException, caSetting: stri
   if (code === 'SELF_SIGNED_CERT_IN_CHAIN' || code === 'UNABLE_TO_VERIFY_LEAF_SIGNATURE') {
     return `the broker's certificate is signed by an untrusted CA; pass the CA with ${caSetting}`
   }
-  // Trim the error message, because OpenSSL ends it with a line feed. Use the error code if the message is empty, which
-  // happens when several addresses of a host fail.
+  // Trim the error message, because OpenSSL ends it with a line feed.
   return REASONS[code] ?? (message.trim() || code)
 }

@@ -2,12 +2,13 @@
  * Connections to PostgreSQL. They depend only on the options given here: the `PG*` environment variables and `~/.pgpass`,
  * which `pg` would otherwise read, have no effect. No error message contains the URL or the password.
  */
-import { connect } from 'node:net'
+import { connect, type Socket } from 'node:net'
 import { type ConnectionOptions, checkServerIdentity } from 'node:tls'
 import type { Client, ClientConfig } from 'pg'
 import { BrokerError, errorMessage } from '../base/errors.ts'
 import { pg } from '../base/io/libraries.ts'
 import { loadTls, TLS_OPTIONS } from '../base/net/client-tls.ts'
+import { dial } from '../base/net/dial.ts'
 import type { HttpEnvironment } from '../base/net/http-client.ts'
 import type { OptionTable, OptionValues } from '../base/options/option.ts'
 import { type PostgresUrl, parsePostgresUrl } from './postgres-url.ts'
@@ -20,6 +21,9 @@ const CANCEL_TIMEOUT_MS = 1_000
 const INVALID_AUTHORIZATION = '28000'
 /** The message of `pg` when a connection attempt has timed out. */
 const TIMED_OUT = 'timeout expired'
+
+/** The IP address of each client's server. A host name may stand for several servers. */
+const serverAddresses = new WeakMap<Client, string | undefined>()
 
 /** The options that accompany a PostgreSQL URL. */
 export const POSTGRES_OPTIONS = {
@@ -152,7 +156,28 @@ function createClient(settings: ClientConfig, url: PostgresUrl): Client {
   // Without a listener, the loss of an idle connection would end the process.
   client.on('error', () => {})
   guardPostgres(client)
+  useDialler(client)
   return client
+}
+
+/** Makes the client connect with {@link dial}. Until that has succeeded, the socket of `pg` stands for the attempts. */
+function useDialler(client: Client): void {
+  const connection = client.connection as Client['connection'] & { connect(port: number, host: string): void }
+  const start = connection.connect.bind(connection)
+  connection.connect = (port, host) => {
+    const ended = new AbortController()
+    const unused = connection.stream.on('error', (error) => connection.emit('error', error))
+    unused.once('close', () => ended.abort())
+    const adopt = (socket: Socket): void => {
+      if (unused.destroyed) return void socket.destroy()
+      serverAddresses.set(client, socket.remoteAddress)
+      // `pg` expects a socket that it has yet to connect.
+      Object.assign(connection, { stream: Object.assign(socket, { connect: () => socket }) })
+      start(port, host)
+      socket.emit('connect')
+    }
+    dial({ host, port }, ended.signal).then(adopt, (error) => unused.destroy(error))
+  }
 }
 
 async function logIn(client: Client, url: PostgresUrl): Promise<Client> {
@@ -200,7 +225,11 @@ export function cancelPostgres(client: Client): void {
   const request = Buffer.alloc(16)
   const fields = [16, CANCEL_REQUEST_CODE, Reflect.get(client, 'processID'), Reflect.get(client, 'secretKey')]
   for (const [index, value] of fields.entries()) request.writeInt32BE(value ?? 0, 4 * index)
-  const socket = connect({ host: client.host, port: client.port, timeout: CANCEL_TIMEOUT_MS })
+  const socket = connect({
+    host: serverAddresses.get(client) ?? client.host,
+    port: client.port,
+    timeout: CANCEL_TIMEOUT_MS,
+  })
   socket.on('error', () => {}).on('timeout', () => socket.destroy())
   // A server sends no response. One that did could keep the socket from ever timing out.
   socket.on('close', () => destroyPostgres(client)).on('data', () => socket.destroy())
@@ -225,7 +254,7 @@ async function settingsOf(options: PostgresOptions, context: PostgresContext): P
     const checksName = options.tls.verify && (sslMode !== 'verify-ca' || options.tls.ca === null)
     const tls = await loadTls({ ...options.tls, verify }, context.environment)
     // `pg` replaces `servername` with the host, so the expected name is checked here.
-    const name = tls.servername ?? host
+    const name = options.tls.serverName ?? host
     ssl = { ...tls, checkServerIdentity: (_host, peer) => (checksName ? checkServerIdentity(name, peer) : undefined) }
   }
   const settings = {
@@ -255,8 +284,7 @@ function asksForTls({ ca, cert, serverName, verify }: PostgresOptions['tls']): b
 }
 
 function describeFailure(error: unknown, { connectTimeoutMs }: PostgresContext): string {
-  // A host with several addresses fails with an AggregateError, which has no message.
-  const message = errorMessage(error instanceof AggregateError ? error.errors[0] : error)
+  const message = errorMessage(error)
   if (message === TIMED_OUT) return `no response within ${connectTimeoutMs} ms`
   if (/self.signed|unable to (verify|get)/.test(message)) return `${message}; set tls.ca to the server's CA certificate`
   if (/no encryption|SSL (off|required)/.test(message)) return `${message}; for TLS, add ?sslmode=require to the URL`

@@ -240,6 +240,7 @@ export const SOCKETS: readonly string[] = [
   'modules/config/reload',
   'modules/config/retention',
   'modules/connectors/http/driver',
+  'modules/base/net/dial',
   'modules/connectors/kafka/faulty-broker',
   'modules/connectors/kafka/producer',
   'modules/connectors/mqtt/bridge',

@@ -1,10 +1,11 @@
 import { createHash } from 'node:crypto'
-import { createSecureContext, type SecureContext } from 'node:tls'
+import { checkServerIdentity, createSecureContext, type SecureContext } from 'node:tls'
 import { setBounded } from '../collections/bounded-map.ts'
 import { BrokerError, errorMessage } from '../errors.ts'
 import { PEM_BYTES_MAX, readRegularFile } from '../io/bounded-read.ts'
 import { explainedMessage } from '../io/permissions.ts'
 import type { OptionTable, OptionValues } from '../options/option.ts'
+import { serverNameOf } from './dial.ts'
 import type { HttpEnvironment } from './http-client.ts'
 import { systemCas } from './system-cas.ts'
 
@@ -35,7 +36,7 @@ export const TLS_OPTIONS = {
     type: 'string',
     default: null,
     absent: 'the host name of the address',
-    sentence: "Name sent with SNI and expected in the server's certificate.",
+    sentence: "Name or IP address expected in the server's certificate. A name is also sent with SNI.",
   },
   verify: { type: 'boolean', default: true, sentence: "Whether the server's certificate is verified." },
 } as const satisfies OptionTable
@@ -44,6 +45,7 @@ export const TLS_OPTIONS = {
 export interface ClientTls {
   secureContext: SecureContext
   servername?: string
+  checkServerIdentity?: typeof checkServerIdentity
   rejectUnauthorized: boolean
 }
 
@@ -65,8 +67,13 @@ export async function loadTls(
   }
   if (options.verify) pems.ca ??= systemCas(environment?.variables ?? {})
   const tls: ClientTls = { secureContext: contextOf(pems), rejectUnauthorized: options.verify }
-  if (options.serverName !== null) tls.servername = options.serverName
-  return tls
+  const name = options.serverName
+  if (name === null) return tls
+  return {
+    ...tls,
+    servername: serverNameOf(name),
+    checkServerIdentity: (_host, peer) => checkServerIdentity(name, peer),
+  }
 }
 
 type Pems = Partial<Record<'ca' | 'cert' | 'key', string>>

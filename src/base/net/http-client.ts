@@ -1,16 +1,17 @@
 import {
   type ClientRequest,
-  Agent as HttpAgent,
+  type Agent as HttpAgent,
   request as httpRequest,
   type IncomingHttpHeaders,
   type IncomingMessage,
 } from 'node:http'
-import { Agent as HttpsAgent, request as httpsRequest, type RequestOptions } from 'node:https'
-import { unescape as percentDecode } from 'node:querystring'
+import { request as httpsRequest, type RequestOptions } from 'node:https'
 import type { ConnectionOptions } from 'node:tls'
 import { BrokerError } from '../errors.ts'
 import type { Clock } from '../time/clock.ts'
-import { hostOf, portOf, proxyFor, serverNameOf, TunnelAgent } from './http-proxy.ts'
+import { serverNameOf } from './dial.ts'
+import { createAgent, type DialingOptions } from './http-agent.ts'
+import { basicCredentials, hostOf, portOf, proxyFor } from './http-proxy.ts'
 import { InvalidPluginResponse } from './invalid-response.ts'
 
 /** The settings that all HTTP clients of a node share. */
@@ -42,7 +43,10 @@ export interface HttpClientOptions {
    */
   truncatesResponses?: true
   /** TLS settings for the server of an `https` URL. They do not apply to a proxy. */
-  tls?: Pick<ConnectionOptions, 'ca' | 'cert' | 'key' | 'secureContext' | 'rejectUnauthorized' | 'servername'>
+  tls?: Pick<
+    ConnectionOptions,
+    'ca' | 'cert' | 'key' | 'secureContext' | 'rejectUnauthorized' | 'servername' | 'checkServerIdentity'
+  >
 }
 
 /** Overrides for one HTTP call. They cannot change the server. */
@@ -95,7 +99,7 @@ export class HttpClient {
   readonly #name: string
   /** For each HTTP call in flight, a function that aborts the call with an error. */
   readonly #inFlight = new Set<(error: Error) => void>()
-  /** The calls that wait for a connection. The agent cannot queue them, because it does not count pending tunnels. */
+  /** The calls that wait for a connection. The agent cannot queue them, because it does not count pending connections. */
   readonly #waiting = new Set<() => void>()
 
   /** Throws CONFIG_INVALID for an invalid URL, header or proxy variable. */
@@ -265,43 +269,30 @@ function routeTo(url: URL, proxy: URL | null, userAgent: string, client: HttpCli
     ...basicCredentials('authorization', url),
     ...readHeaders(client.headers ?? []),
   }
-  const connectTo = (server: URL): Pick<Route, 'send'> & { options: RequestOptions & { agent: HttpAgent } } => {
-    const [send, Agent] = server.protocol === 'https:' ? [httpsRequest, HttpsAgent] : [httpRequest, HttpAgent]
-    return {
-      send,
-      options: { host: hostOf(server), port: portOf(server), agent: new Agent({ ...pool, keepAlive: true }) },
-    }
+  const connectTo = (server: URL, options: DialingOptions) => {
+    const isTls = server.protocol === 'https:'
+    const agent = createAgent(isTls, { ...pool, ...options })
+    return { send: isTls ? httpsRequest : httpRequest, options: { host: hostOf(server), port: portOf(server), agent } }
   }
-  if (proxy === null) {
-    const { send, options } = connectTo(url)
-    return { send, options: { ...options, ...client.tls, path, headers } }
+  const proxyHeaders = proxy ? { 'user-agent': userAgent, ...basicCredentials('proxy-authorization', proxy) } : {}
+  if (proxy === null || url.protocol === 'https:') {
+    const { send, options } = connectTo(url, {
+      ...client.tls,
+      ...(proxy && { tunnel: { proxy, headers: proxyHeaders } }),
+    })
+    return { send, options: { ...options, path, headers } }
   }
-  const proxyHeaders = { 'user-agent': userAgent, ...basicCredentials('proxy-authorization', proxy) }
-  if (url.protocol === 'http:') {
-    // Send an `http:` request to the proxy for forwarding, instead of opening a CONNECT tunnel. Proxies commonly allow
-    // tunnels only to port 443.
-    const { send, options } = connectTo(proxy)
-    const servername = serverNameOf(hostOf(proxy))
-    return {
-      send,
-      pathPrefix: url.origin,
-      options: {
-        ...options,
-        servername,
-        path: url.origin + path,
-        headers: { host: url.host, ...proxyHeaders, ...headers },
-      },
-    }
-  }
-  const agent = new TunnelAgent(proxy, proxyHeaders, pool)
-  return { send: httpsRequest, options: { ...client.tls, host: hostOf(url), port: portOf(url), path, headers, agent } }
-}
-
-/** Returns the Basic authentication header for the user name and password in a URL, if it has any. */
-function basicCredentials(header: string, { username, password }: URL): Record<string, string> {
-  if (username === '' && password === '') return {}
+  // Send an `http:` request to the proxy for forwarding, instead of opening a CONNECT tunnel. Proxies commonly allow
+  // tunnels only to port 443.
+  const { send, options } = connectTo(proxy, { servername: serverNameOf(hostOf(proxy)) })
   return {
-    [header]: `Basic ${Buffer.from(`${percentDecode(username)}:${percentDecode(password)}`).toString('base64')}`,
+    send,
+    pathPrefix: url.origin,
+    options: {
+      ...options,
+      path: url.origin + path,
+      headers: { host: url.host, ...proxyHeaders, ...headers },
+    },
   }
 }
 

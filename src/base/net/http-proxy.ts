@@ -1,8 +1,5 @@
-import { once } from 'node:events'
-import { request as httpRequest } from 'node:http'
-import { Agent, type AgentOptions, request as httpsRequest, type RequestOptions } from 'node:https'
 import { BlockList, isIP } from 'node:net'
-import type { Duplex } from 'node:stream'
+import { unescape as percentDecode } from 'node:querystring'
 import { BrokerError } from '../errors.ts'
 import { isLoopback } from './loopback.ts'
 
@@ -56,51 +53,10 @@ function isInRange(host: string, range: string): boolean {
   return list.check(host, family)
 }
 
-interface TunneledRequest extends RequestOptions {
-  /** Closes the request's tunnel while it is being opened. Node.js does not pass `signal` on to an agent. */
-  failed?: AbortSignal
-}
-
-/**
- * Reaches HTTPS servers through a proxy's CONNECT tunnels. The option `proxyEnv` of Node.js does not fit: it sends an
- * `https` proxy no server name (SNI), and leaves a tunnel open after its request has failed.
- */
-export class TunnelAgent extends Agent {
-  readonly #proxy: URL
-  readonly #headers: Record<string, string>
-
-  /** @param headers those of the CONNECT request */
-  constructor(proxy: URL, headers: Record<string, string>, pool: AgentOptions) {
-    super({ ...pool, keepAlive: true })
-    this.#proxy = proxy
-    this.#headers = headers
+/** Returns the Basic authentication header for the user name and password in a URL, if it has any. */
+export function basicCredentials(header: string, { username, password }: URL): Record<string, string> {
+  if (username === '' && password === '') return {}
+  return {
+    [header]: `Basic ${Buffer.from(`${percentDecode(username)}:${percentDecode(password)}`).toString('base64')}`,
   }
-
-  override createConnection(target: TunneledRequest, opened: (error: Error | null, tunnel: Duplex) => void): undefined {
-    this.#open(target).then((tunnel) => opened(null, tunnel), opened as (error: Error) => void)
-  }
-
-  async #open({ failed, ...target }: TunneledRequest): Promise<Duplex> {
-    failed?.throwIfAborted()
-    const authority = `${isIP(target.host!) === 6 ? `[${target.host}]` : target.host}:${target.port}`
-    const request = (this.#proxy.protocol === 'https:' ? httpsRequest : httpRequest)({
-      host: hostOf(this.#proxy),
-      port: portOf(this.#proxy),
-      servername: serverNameOf(hostOf(this.#proxy)),
-      method: 'CONNECT',
-      path: authority,
-      headers: { ...this.#headers, host: authority, connection: 'keep-alive' },
-      agent: false,
-      signal: failed,
-    })
-    const [{ statusCode }, socket] = await once(request.on('error', () => {}).end(), 'connect')
-    if (statusCode === 200) return super.createConnection({ ...target, socket } as RequestOptions)!
-    socket.destroy()
-    throw new Error(`the proxy refused with status ${statusCode}`)
-  }
-}
-
-/** SNI must not carry an IP address. */
-export function serverNameOf(host: string): string {
-  return isIP(host) === 0 ? host : ''
 }

@@ -5,9 +5,9 @@ import { checkFirstUser } from '../../auth/builtin/first-user.ts'
 import { generateSecret } from '../../auth/generated-secret.ts'
 import { hashPassword } from '../../auth/password.ts'
 import { makeStdoutPrivate } from '../../base/io/private-files.ts'
+import { resolveHost } from '../../base/net/resolve-host.ts'
 import { systemClock, within } from '../../base/time/clock.ts'
 import { addressOf, parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
-import { resolveName } from '../../cluster/underlay/shell/dns.ts'
 import type { FlagsOf } from '../../command/commander.ts'
 import { usageError } from '../../command/exit.ts'
 import { expandedHome } from '../../command/load-config.ts'
@@ -119,7 +119,7 @@ export function checkedDataPath(directory: string, given: string | undefined): s
 function resolveHosts(nodes: readonly Endpoint[]): Promise<{ host: string; ips: string[] }[]> {
   return Promise.all(
     [...new Set(nodes.map(({ host }) => host))].map(async (host) => {
-      const found = await within(systemClock, LOOKUP_MS_MAX, resolveName(host)).catch(() => null)
+      const found = await within(systemClock, LOOKUP_MS_MAX, resolveHost(host)).catch(() => null)
       return { host, ips: found?.flatMap((ip) => canonicalHost(ip) ?? []) ?? [] }
     }),
   )

@@ -1,7 +1,8 @@
 /** Prefers names to addresses as seeds, because a name survives the renumbering of its host. */
+import { resolveHost } from '../../base/net/resolve-host.ts'
 import { systemClock, within } from '../../base/time/clock.ts'
 import { addressOf, isHostName, parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
-import { type Resolve, resolveName } from '../../cluster/underlay/shell/dns.ts'
+import type { Resolve } from '../../cluster/underlay/shell/dns.ts'
 
 const LOOKUP_MS_MAX = 3_000
 
@@ -15,7 +16,7 @@ export interface SeedName {
 export async function byName(
   seeds: readonly string[],
   names: readonly SeedName[],
-  resolve: Resolve = resolveName,
+  resolve: Resolve = resolveHost,
 ): Promise<string[]> {
   const named = new Map<string, string>()
   const check = async ({ name, addresses }: SeedName) => {

@@ -2,13 +2,14 @@ import { randomUUID } from 'node:crypto'
 import { assert } from '../../base/assert.ts'
 import { BrokerError } from '../../base/errors.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
+import { resolveHost } from '../../base/net/resolve-host.ts'
 import type { UnderlayDriverOptions } from './contract.ts'
 import { type Address, type ClusterId, METADATA_BYTES_MAX, type Metadata, metadataBytes } from './core/index.ts'
 import { AddressResolver, type Lookup } from './shell/address-resolver.ts'
 import { type Endpoint, endpointOf, isLoopback } from './shell/addresses.ts'
 import { checkExposure, checkOptions, checkSecrets, checkState } from './shell/check-options.ts'
 import { ShellCounters } from './shell/counters.ts'
-import { listenIp, resolveName } from './shell/dns.ts'
+import { listenIp } from './shell/dns.ts'
 import { findDuplicate } from './shell/duplicate-check.ts'
 import { Keyring } from './shell/keyring.ts'
 import { collectUnderlay } from './shell/metrics.ts'
@@ -45,7 +46,7 @@ export class UnderlayDriver extends UnderlayLoop implements MetricSource {
   async start(prepare?: (incarnation: number) => Promise<Metadata>): Promise<void> {
     assert(this.core === null, 'The underlay can only be started once')
     const seeds = checkOptions(this.#options)
-    const ip = await listenIp(this.#options.host, this.#options.resolve ?? resolveName)
+    const ip = await listenIp(this.#options.host, this.#options.resolve ?? resolveHost)
     checkExposure(ip, this.#options)
     const saved = checkState(this.#state.read(), this.#options)
     const keyring = await Keyring.derive(this.#options.secrets)

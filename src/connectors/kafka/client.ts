@@ -8,6 +8,7 @@ import type { ConnectionOptions } from 'node:tls'
 import {
   Base,
   type BaseOptions,
+  type Callback,
   type Connection,
   kGetApi,
   kGetConnection,
@@ -18,16 +19,21 @@ import {
   ResponseError,
 } from '@platformatic/kafka'
 import type { metadataV12 } from '@platformatic/kafka/apis'
+import { setBounded } from '../../base/collections/bounded-map.ts'
 import { BrokerError } from '../../base/errors.ts'
+import { reachableAddress, serverNameOf } from '../../base/net/dial.ts'
 import type { Clock } from '../../base/time/clock.ts'
 import { type BrokerAddress, type KafkaDefinition, parseBrokerAddress } from './definition.ts'
-import { ResponseGuard } from './responses.ts'
+import { BROKERS_MAX, ResponseGuard } from './responses.ts'
 
 /**
  * Maximum time in ms for which Kafka may deliberately delay a response, as in a long poll. The Kafka library's request
  * timeout is set higher than this.
  */
 export const HOLD_MS_MAX = 15_000
+
+/** Maximum time for which a broker's request to pause is followed. */
+const THROTTLE_MS_MAX = 3_600_000
 
 /** Maximum topics in one metadata request, which keeps the response within the limits on its size. */
 const METADATA_TOPICS_MAX = 32
@@ -91,6 +97,11 @@ export class KafkaClient<Library extends Base = Base> {
   readonly #connections = new Set<Connection>()
   /** The `reject` functions of the pending Kafka operations. Closing the client calls all of them. */
   readonly #pending = new Set<(error: Error) => void>()
+  /** The monotonic time until which each broker that enforces a quota reads no request, by `host:port`. */
+  readonly #throttledUntilMs = new Map<string, number>()
+  /** The library reads this object whenever it connects. */
+  readonly #tls: ConnectionOptions | undefined
+  readonly #closed = new AbortController()
   #failure: Error | null = null
 
   /** Connects to all bootstrap brokers and keeps the first that responds, so that a hung one delays nothing. */
@@ -116,10 +127,12 @@ export class KafkaClient<Library extends Base = Base> {
   }
 
   private constructor(settings: ClientSettings, bootstrap: BrokerAddress, create: (options: BaseOptions) => Library) {
-    const { definition, clientId, tls } = settings
+    const { definition, clientId } = settings
+    const tls = settings.tls && { ...settings.tls }
     const { mechanism, username, password } = definition.sasl
     this.#settings = settings
     this.#bootstrap = bootstrap
+    this.#tls = tls
     this.library = create({
       clientId,
       bootstrapBrokers: [bootstrap],
@@ -168,8 +181,19 @@ export class KafkaClient<Library extends Base = Base> {
     }))
   }
 
-  /** Sends a request. The caller must check the error codes in the response, which apply to single topics or partitions. */
-  request<Version extends Api>(
+  /** Returns for how long a request to this broker, or to any broker, still has to wait because of a quota. */
+  throttledMs(broker?: BrokerAddress): number {
+    const untilMs = broker ? [this.#throttledUntilMs.get(keyOf(broker)) ?? []].flat() : this.#throttledUntilMs.values()
+    return Math.max(0, Math.ceil(Math.max(...untilMs) - this.#settings.clock.monotonic()))
+  }
+
+  /**
+   * Sends a request. The caller must check the error codes in the response, which apply to single topics or partitions.
+   *
+   * A broker that enforces a quota responds immediately, and then reads nothing for `throttleTimeMs` (KIP-219). The request
+   * waits for that time first. Otherwise it could time out and be repeated, although the broker still executes it later.
+   */
+  async request<Version extends Api>(
     name: string,
     broker: BrokerAddress,
     args: Parameters<Version['createRequest']>,
@@ -186,7 +210,15 @@ export class KafkaClient<Library extends Base = Base> {
         throw error
       })
     }
-    return this.run(`${name} request to ${broker.host}:${broker.port}`, send, holdMs)
+    const waitMs = this.throttledMs(broker)
+    if (waitMs > 0) await this.delay(waitMs)
+    const response = await this.run(`${name} request to ${keyOf(broker)}`, send, holdMs)
+    const { throttleTimeMs = 0 } = response as { throttleTimeMs?: number }
+    if (throttleTimeMs > 0) {
+      const untilMs = this.#settings.clock.monotonic() + Math.min(throttleTimeMs, THROTTLE_MS_MAX)
+      setBounded(this.#throttledUntilMs, keyOf(broker), untilMs, BROKERS_MAX)
+    }
+    return response
   }
 
   /**
@@ -210,6 +242,7 @@ export class KafkaClient<Library extends Base = Base> {
   /** Closes this Kafka client: destroys its sockets, and rejects all pending and future requests. */
   close(cause: Error = new BrokerError('CLOSED', 'The connection to Kafka was closed')): void {
     this.#failure ??= cause
+    this.#closed.abort()
     for (const reject of this.#pending) reject(this.#failure)
     // Close the Kafka library's client through its base class, which closes the connections immediately. The `close`
     // method of the subclass Consumer would wait for Kafka.
@@ -238,42 +271,56 @@ export class KafkaClient<Library extends Base = Base> {
     }
   }
 
-  /** Limits a connection's responses, and keeps its failures from becoming uncaught exceptions. */
+  /** Chooses a connection's address, limits its responses, and keeps its failures from becoming uncaught exceptions. */
   #watch(connection: Connection): void {
-    this.#connections.add(connection)
     const guard = new ResponseGuard(connection)
     // Ignore the connection's error events: the Kafka library also fails the affected requests with the same errors.
     connection.on('error', () => {})
-    // The library throws on an address that Node.js refuses, and may be connecting from one of its timers.
     const connect = connection.connect.bind(connection)
-    connection.connect = (host, port, callback) => {
+    const open = async (host: string, port: number, callback: Callback<void>): Promise<void> => {
+      const signal = AbortSignal.any([this.#closed.signal, AbortSignal.timeout(this.#settings.definition.timeoutMs)])
+      let isStarted = false
       try {
-        return connect(host, port, callback)
-      } catch (error) {
-        const message = `Kafka advertises an invalid address (check advertised.listeners): ${describeError(error)}`
-        connection.emit('error', new NetworkError(message, { canRetry: false }))
+        const address = await reachableAddress({ host, port }, signal)
+        signal.throwIfAborted()
+        if (this.#tls) this.#tls.servername = this.#settings.tls?.servername ?? serverNameOf(host)
+        isStarted = true
+        connect(address, port, callback)
+        this.#guard(connection, guard)
+      } catch (cause) {
+        // Node.js throws these for an address that it refuses.
+        const isInvalid = cause instanceof TypeError || cause instanceof RangeError
+        const prefix = isInvalid ? 'Kafka advertises an invalid address (check advertised.listeners): ' : ''
+        const error = new NetworkError(prefix + describeError(cause), { canRetry: !isInvalid })
+        connection.emit('error', error)
+        if (!isStarted) callback(error)
       }
     }
-    // The Kafka library has not created the connection's socket yet, so attach the socket listeners in a microtask.
-    queueMicrotask(() => {
-      const { socket } = connection
-      socket?.once('close', () => this.#connections.delete(connection)).on('error', () => {})
-      if (!socket) return
-      // The Kafka library's data listener gets only complete responses. It throws on some invalid ones, as does the guard.
-      const emit = socket.emit.bind(socket)
-      socket.emit = (event: string, ...args: unknown[]): boolean => {
-        try {
-          if (event !== 'data') return emit(event, ...args)
-          if (!this.#failure) guard.push(args[0] as Buffer, (response) => emit('data', response))
-          return true
-        } catch (error) {
-          const peer = `${connection.host}:${connection.port}`
-          this.close(new BrokerError('UNAVAILABLE', `Invalid Kafka response from ${peer}: ${describeError(error)}`))
-          return true
-        }
-      }
-    })
+    connection.connect = (host, port, callback) => void open(host, port, callback as Callback<void>)
   }
+
+  #guard(connection: Connection, guard: ResponseGuard): void {
+    const { socket } = connection
+    this.#connections.add(connection)
+    socket.once('close', () => this.#connections.delete(connection)).on('error', () => {})
+    // The Kafka library's data listener gets only complete responses. It throws on some invalid ones, as does the guard.
+    const emit = socket.emit.bind(socket)
+    socket.emit = (event: string, ...args: unknown[]): boolean => {
+      try {
+        if (event !== 'data') return emit(event, ...args)
+        if (!this.#failure) guard.push(args[0] as Buffer, (response) => emit('data', response))
+        return true
+      } catch (error) {
+        const peer = `${connection.host}:${connection.port}`
+        this.close(new BrokerError('UNAVAILABLE', `Invalid Kafka response from ${peer}: ${describeError(error)}`))
+        return true
+      }
+    }
+  }
+}
+
+function keyOf({ host, port }: BrokerAddress): string {
+  return `${host}:${port}`
 }
 
 /** Returns the name of a Kafka error code, or null for success. */

@@ -3,11 +3,21 @@
  * loops: fetch records, deliver them, commit their offsets. It therefore holds only one response per broker, and never
  * commits a record that FlockMQ has not acknowledged.
  */
-import { Base, type Callback, type Connection, Consumer, kGetConnection, NetworkError } from '@platformatic/kafka'
+import { hash } from 'node:crypto'
+import {
+  Base,
+  type Callback,
+  type Connection,
+  Consumer,
+  kGetConnection,
+  NetworkError,
+  ROUNDROBIN_ASSIGNOR,
+} from '@platformatic/kafka'
 import type { fetchV17, listOffsetsV9, offsetCommitV9 } from '@platformatic/kafka/apis'
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Clock } from '../../base/time/clock.ts'
+import { assignRoundRobin } from './assigner.ts'
 import { type LogEntry, readLog } from './batches.ts'
 import {
   describeError,
@@ -130,6 +140,7 @@ export class KafkaConsumer {
       return new GroupMember({
         ...options,
         groupId: settings.groupId,
+        partitionAssigner: assignRoundRobin,
         sessionTimeout: SESSION_TIMEOUT_MS,
         rebalanceTimeout: HOLD_MS_MAX,
         heartbeatInterval: HEARTBEAT_INTERVAL_MS,
@@ -146,6 +157,8 @@ export class KafkaConsumer {
     group.on('error', failGroup)
     group.on('client:close', () => failGroup(this.#group.failure))
     group.on('consumer:heartbeat:error', ({ error }) => failGroup(error))
+    // If this member leads the group, it must assign the partitions that the other members' topics have now.
+    group.on('consumer:group:rebalance', () => group.clearMetadata())
     group.on('consumer:group:join', () => this.#onJoined())
     this.#stayInGroup().catch((error) => this.#fail(error))
   }
@@ -180,7 +193,9 @@ export class KafkaConsumer {
       String(topics.map(({ name, leaders }) => `${name}:${leaders.length}`).sort())
     for (let known = counts(this.#settings.topics); ;) {
       this.#group.library.clearMetadata()
-      await this.#group.run(`join of group ${groupId}`, () => this.#group.library.joinGroup({}), HOLD_MS_MAX)
+      // Kafka rebalances for the join of an existing member only if it leads the group, or its metadata has changed.
+      const protocols = [{ name: ROUNDROBIN_ASSIGNOR, version: 1, metadata: hash('sha256', known) }]
+      await this.#group.run(`join of group ${groupId}`, () => this.#group.library.joinGroup({ protocols }), HOLD_MS_MAX)
       const joined = known
       while (known === joined) {
         await this.#fetcher.delay(METADATA_INTERVAL_MS)

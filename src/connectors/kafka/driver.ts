@@ -2,6 +2,7 @@
 
 import { BrokerError } from '../../base/errors.ts'
 import { loadTls } from '../../base/net/client-tls.ts'
+import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { hasPlaceholders } from '../../rules/text-template.ts'
 import type { ConnectorDriver, DriverContext, OpenContext, RemoteConnection, SendLimits } from '../contract.ts'
 import { KafkaClient, type TopicMetadata } from './client.ts'
@@ -31,13 +32,13 @@ export const kafkaDriver: ConnectorDriver<KafkaDefinition> = {
       return []
     }
     const client = await connect(context)
-    const consumer = await closeOnFailure(client, context.signal, () => startConsumer(client, context))
-    const producer = new KafkaProducer(client, definition, context.clock)
+    const stopReading = await closeOnFailure(client, context.signal, () => startReading(client, context))
+    const producer = new KafkaProducer(client, context)
     return {
       limits: LIMITS,
       send: (messages) => sendMessages(producer, recordsOf, messages),
       close() {
-        consumer?.close()
+        stopReading()
         client.close()
       },
     }
@@ -81,15 +82,15 @@ async function closeOnFailure<Result>(client: KafkaClient, signal: AbortSignal, 
   }
 }
 
-/** Checks the Kafka topics that the connector reads, and starts consuming them. Returns null if it reads no topics. */
-async function startConsumer(
-  client: KafkaClient,
-  context: OpenContext<KafkaDefinition>,
-): Promise<KafkaConsumer | null> {
-  const { connector, clock, logger } = context
-  const { definition } = connector
+/**
+ * Consumes the topics of the `in` rules, and returns a function that ends that. A missing or forbidden topic stops no other
+ * rule: it is reported, and checked again. This throws only if the connector has nothing else to do.
+ */
+async function startReading(client: KafkaClient, context: OpenContext<KafkaDefinition>): Promise<() => void> {
+  const { clock } = context
+  const { definition } = context.connector
   const names = [...new Set(definition.in.map(({ topic }) => topic))]
-  if (names.length === 0) return null
+  if (names.length === 0) return () => {}
 
   const deadlineMs = clock.monotonic() + (definition.createTopics ? definition.timeoutMs / 3 : 0)
   let topics = await client.topics(names, definition.createTopics)
@@ -97,8 +98,43 @@ async function startConsumer(
     await client.delay(CREATION_POLL_MS)
     topics = await client.topics(names, false)
   }
-  requireUsable(topics)
+  const isOnlyInbound = definition.out.length + definition.events.types.length === 0
+  if (isOnlyInbound && topics.every(({ error }) => error !== null)) requireUsable(topics)
 
+  let consumer: KafkaConsumer | null = null
+  let consumed = 0
+  const follow = (latest: readonly TopicMetadata[]): number | null => {
+    if (checks.isStopped) return null
+    const usable = latest.filter(({ error }) => error === null)
+    if (usable.length > consumed) {
+      consumer?.close()
+      consumer = startConsumer(client, context, usable)
+      consumed = usable.length
+    }
+    if (usable.length === latest.length) return null
+    context.warn('Cannot read Kafka topic: retrying', problemsOf(latest))
+    return definition.retry.delayMsMax
+  }
+  const checks = new BackgroundTask(
+    clock,
+    async () => follow(await client.topics(names, definition.createTopics)),
+    (error) => void context.lost(error as Error),
+  )
+  const delayMs = follow(topics)
+  if (delayMs !== null) checks.wake(delayMs)
+  return () => {
+    checks.stop()
+    consumer?.close()
+  }
+}
+
+function startConsumer(
+  client: KafkaClient,
+  context: OpenContext<KafkaDefinition>,
+  topics: readonly TopicMetadata[],
+): KafkaConsumer {
+  const { connector, clock, logger } = context
+  const { definition } = connector
   const messagesOf = inboundMapping(connector)
   return new KafkaConsumer(client, {
     groupId: definition.groupId ?? `flockmq.${connector.tenant}.${connector.name}`,
@@ -127,6 +163,10 @@ async function startConsumer(
 }
 
 function requireUsable(topics: readonly TopicMetadata[]): void {
-  const problems = topics.flatMap(({ name, error }) => (error ? [`Cannot use Kafka topic ${name}: ${error}`] : []))
-  if (problems.length > 0) throw new BrokerError('UNAVAILABLE', problems.join('; '))
+  const problems = problemsOf(topics)
+  if (problems !== '') throw new BrokerError('UNAVAILABLE', problems)
+}
+
+function problemsOf(topics: readonly TopicMetadata[]): string {
+  return topics.flatMap(({ name, error }) => (error ? [`Cannot use Kafka topic ${name}: ${error}`] : [])).join('; ')
 }

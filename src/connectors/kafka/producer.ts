@@ -7,6 +7,7 @@ import type { produceV9 } from '@platformatic/kafka/apis'
 import { BrokerError } from '../../base/errors.ts'
 import { backoffMs } from '../../base/scheduling/backoff.ts'
 import type { Clock } from '../../base/time/clock.ts'
+import type { OpenContext } from '../contract.ts'
 import { errorName, type KafkaClient, STALE_METADATA_ERRORS } from './client.ts'
 import { type BrokerAddress, isKafkaTopicName, type KafkaDefinition, TOPIC_NAME_RULE } from './definition.ts'
 import type { OutboundRecord } from './mapping.ts'
@@ -60,10 +61,13 @@ interface Call {
   staleCause: string
 }
 
+type ProducerContext = Pick<OpenContext<KafkaDefinition>, 'connector' | 'clock' | 'warn'>
+
 export class KafkaProducer {
   readonly #client: KafkaClient
   readonly #definition: KafkaDefinition
   readonly #clock: Clock
+  readonly #warn: ProducerContext['warn']
   readonly #waitMs: number
   readonly #topics: TopicCache
   /**
@@ -72,7 +76,8 @@ export class KafkaProducer {
    */
   readonly #batchBytesMax = new WeakMap<Topic, number>()
 
-  constructor(client: KafkaClient, definition: KafkaDefinition, clock: Clock) {
+  constructor(client: KafkaClient, { connector: { definition }, clock, warn }: ProducerContext) {
+    this.#warn = warn
     this.#client = client
     this.#definition = definition
     this.#clock = clock
@@ -85,22 +90,35 @@ export class KafkaProducer {
    * temporary failure, which is then returned. One call at a time.
    */
   async produce(records: readonly OutboundRecord[]): Promise<Error | null> {
-    let nowMs = this.#clock.monotonic()
-    const deadlineMs = nowMs + this.#waitMs
+    const deadlineMs = this.#clock.monotonic() + this.#waitMs
     const call: Call = { deadlineMs, failure: null, stale: [], staleCause: '' }
     let pending = records
     try {
       for (let round = 1; ; round++) {
+        if (!(await this.#awaitQuota(call))) return call.failure
+        const nowMs = this.#clock.monotonic()
         await this.#write(pending, call, nowMs)
         if (call.stale.length === 0) return call.failure
         if (nowMs >= deadlineMs) return call.failure ?? new BrokerError('UNAVAILABLE', call.staleCause)
         pending = call.stale.splice(0).flat()
         await this.#client.delay(Math.min(backoffMs(round, POLL_MS_MIN, POLL_MS_MAX), this.#waitMs / 4))
-        nowMs = this.#clock.monotonic()
       }
     } catch (error) {
       return error as Error
     }
+  }
+
+  /** Waits while Kafka throttles this client, at most until the call's deadline. Returns false if that was not enough. */
+  async #awaitQuota({ deadlineMs }: Call, broker?: BrokerAddress): Promise<boolean> {
+    const throttledMs = this.#client.throttledMs(broker)
+    if (throttledMs === 0) return true
+    const leftMs = Math.max(0, deadlineMs - this.#clock.monotonic())
+    if (throttledMs > this.#waitMs) {
+      const problem = `Kafka accepts no write for ${Math.ceil(throttledMs / 1000)} s, because the connector has exceeded a quota, such as producer_byte_rate`
+      this.#warn('Kafka throttles the connector', problem)
+    }
+    await this.#client.delay(Math.min(throttledMs, leftMs))
+    return throttledMs <= leftMs
   }
 
   async #write(records: readonly OutboundRecord[], call: Call, nowMs: number): Promise<void> {
@@ -150,6 +168,7 @@ export class KafkaProducer {
     let hasProgressed = false
     for (let writes = all; writes.length > 0; writes = writes.filter(({ records }) => records.length > 0)) {
       if (hasProgressed && this.#clock.monotonic() > call.deadlineMs) return
+      if (!(await this.#awaitQuota(call, writes[0]!.leader))) return
       const sent = new Map<string, PartitionWrite>()
       const request: MessageRecord[] = []
       let requestBytes = 0

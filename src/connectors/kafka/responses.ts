@@ -38,7 +38,7 @@ const FETCH_HEAD_BYTES = 1 << 20
 /** Maximum structures in one response, such as brokers, topics and partitions. */
 const ENTRIES_MAX = 100_000
 /** Each broker may take several sockets. */
-const BROKERS_MAX = 1000
+export const BROKERS_MAX = 1000
 /** Kafka allows 16,384. The iterations run on a shared thread and cannot be cancelled. */
 const SCRAM_ITERATIONS_MAX = 1_000_000
 /** The library parses a SCRAM message in quadratic time. */
@@ -48,6 +48,7 @@ const SESSION_MS_MIN = 1000n
 const SESSION_MS_MAX = 2n ** 31n - 1n
 
 export interface FetchResponse {
+  throttleTimeMs: number
   errorCode: number
   partitions: FetchedPartition[]
   /** True if the response was too large, and ends within the records of its last partition. */
@@ -185,7 +186,8 @@ class BoundedReader extends Reader {
  * fails the whole response for one of them.
  */
 function parseFetch(reader: BoundedReader): FetchResponse {
-  const errorCode = reader.skip(4).readInt16() // after the throttle time
+  const throttleTimeMs = reader.readInt32()
+  const errorCode = reader.readInt16()
   const partitions: FetchedPartition[] = []
   reader.skip(4) // the session id
   for (let topics = reader.readUnsignedVarInt() - 1; topics > 0; topics--) {
@@ -202,12 +204,12 @@ function parseFetch(reader: BoundedReader): FetchResponse {
       const size = Math.max(0, reader.readUnsignedVarInt() - 1)
       const batches = reader.buffer.slice(reader.position, reader.position + Math.min(size, reader.remaining))
       partitions.push({ topicId, partition, errorCode, highWatermark, abortedTransactions, batches })
-      if (batches.length < size) return { errorCode: 0, partitions, isTruncated: true }
+      if (batches.length < size) return { throttleTimeMs, errorCode: 0, partitions, isTruncated: true }
       reader.skip(size).readTaggedFields()
     }
     reader.readTaggedFields()
   }
-  return { errorCode, partitions, isTruncated: false }
+  return { throttleTimeMs, errorCode, partitions, isTruncated: false }
 }
 
 /**

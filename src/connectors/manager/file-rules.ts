@@ -3,6 +3,7 @@ import type { FileRules } from '../../kv/catalog/configured.ts'
 import type { Fields } from '../../kv/files/decide.ts'
 import { digestField } from '../../kv/files/records.ts'
 import type { ConnectorDefinition } from '../contract.ts'
+import { isBridge } from '../mqtt/definition.ts'
 import { localFilter } from '../options.ts'
 import type { ConnectorCatalog } from './catalog.ts'
 import { type ConnectorRecord, gatesOfRecord, limitFieldsOf } from './records.ts'
@@ -44,7 +45,10 @@ export function connectorFileRules(catalog: ConnectorCatalog): FileRules<Connect
 
 /** All options but the limits are one field, so that one file's password is never sent to another file's URL. */
 export function fieldsOf({ definition }: ConfiguredConnector): Fields {
-  // The option at its default leaves the digest as earlier releases compute it.
-  const deadLetterPause = definition.deadLetterPause && undefined
-  return { definition: digestField({ ...definition, backlog: {}, deadLetterPause }), ...limitFieldsOf({ definition }) }
+  // These options at their defaults leave the digest as earlier releases compute it.
+  const newer = {
+    deadLetterPause: definition.deadLetterPause && undefined,
+    cleanSession: (isBridge(definition) && definition.cleanSession) || undefined,
+  }
+  return { definition: digestField({ ...definition, backlog: {}, ...newer }), ...limitFieldsOf({ definition }) }
 }

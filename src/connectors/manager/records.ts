@@ -92,6 +92,7 @@ export function encodeRecord(record: ConnectorRecord): Uint8Array {
 const NEWER_DEFAULTS: ReadonlyMap<string, boolean> = new Map([
   ['resendRetained', false],
   ['deadLetterPause', true],
+  ['cleanSession', false],
 ])
 
 /**
@@ -110,6 +111,7 @@ export function gatesOfRecord({
   const { gate } = kindOf(definition.type)
   const gates: Gate[] = gate === undefined ? [] : [gate]
   if (!definition.deadLetterPause) gates.push('dead-letter-queues')
+  if (isBridge(definition) && definition.cleanSession) gates.push('clean-bridges')
   const resends = isBridge(definition) && definition.out.some((rule) => rule.resendRetained)
   return resends || originCluster !== undefined ? [...gates, 'bridge-state'] : gates
 }

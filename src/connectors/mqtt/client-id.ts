@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import type { Connector, ConnectorDefinition } from '../contract.ts'
-import { isBridge, type MqttDefinition } from './definition.ts'
+import { hasRemoteSession, isBridge, type MqttDefinition } from './definition.ts'
 
 /**
  * A bridge opens several connections to the remote broker, numbered by `partition`. This returns the client id of one
@@ -19,5 +19,5 @@ export function clientIdOf(connector: Connector<MqttDefinition>, clusterId: stri
  * records the cluster that the id is derived from.
  */
 export function hasDerivedSession(definition: ConnectorDefinition): boolean {
-  return isBridge(definition) && definition.clientId === null && definition.in.length > 0
+  return isBridge(definition) && definition.clientId === null && hasRemoteSession(definition)
 }

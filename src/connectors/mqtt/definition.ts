@@ -65,6 +65,12 @@ export const MQTT_OPTIONS = {
     unit: 'seconds',
     sentence: 'Keep-alive interval.',
   },
+  cleanSession: {
+    type: 'boolean',
+    default: false,
+    sentence:
+      'Whether the bridge asks for a clean session although it has `in` rules. It then misses what is published while it is disconnected, and `sessionExpirySeconds` has no effect.',
+  },
   sessionExpirySeconds: {
     type: 'integer',
     default: NO_SESSION_EXPIRY,
@@ -157,6 +163,11 @@ export type MqttRule = MqttDefinition['in' | 'out'][number]
 
 export function isBridge(definition: { type: string }): definition is MqttDefinition {
   return definition.type === 'mqtt'
+}
+
+/** Whether the remote broker is asked to keep the bridge's inbound messages while it is disconnected. */
+export function hasRemoteSession(definition: MqttDefinition): boolean {
+  return definition.in.length > 0 && !definition.cleanSession
 }
 
 export function remoteFilter(rule: MqttRule): string {

@@ -2,8 +2,8 @@
  * The connector that bridges to a remote MQTT broker. A bridge can spread its traffic over several connections, which
  * are called partitions. Each has a stable client id.
  *
- * Only partition 0 subscribes, so that the remote broker sends each message once. It uses a persistent session, so that
- * the remote broker keeps messages during a failover. Partition 0 also reports the bridge's connection state.
+ * Only partition 0 subscribes, so that the remote broker sends each message once. By default, it uses a persistent session,
+ * so that the remote broker keeps messages during a failover. Partition 0 also reports the bridge's connection state.
  */
 
 import { randomBytes } from 'node:crypto'
@@ -23,7 +23,7 @@ import {
 } from '../contract.ts'
 import { clientIdOf } from './client-id.ts'
 import { abortable, connectTo, connectToAny, type SessionFields } from './connect.ts'
-import type { MqttDefinition } from './definition.ts'
+import { hasRemoteSession, type MqttDefinition } from './definition.ts'
 import { RECEIVE_MAXIMUM, Receiver } from './receiver.ts'
 import { RetryState } from './retry-state.ts'
 import { Sender } from './sender.ts'
@@ -53,7 +53,7 @@ async function open(context: Context): Promise<RemoteConnection> {
     client = await connectToAny(context, session, (control) => new Receiver(context, control))
     if (context.partition === 0) {
       reportSession(context, session, client.connack!)
-      await abortable(client, context.signal, 'SUBACK', synchronizeSubscriptions(client, context.connector))
+      await abortable(client, context.signal, 'SUBACK', synchronizeSubscriptions(client, context))
       await abortable(
         client,
         context.signal,
@@ -119,7 +119,7 @@ async function test(context: DriverContext<MqttDefinition>): Promise<void> {
 
 function sessionOf(context: Context): SessionFields {
   const { definition } = context.connector
-  const persistent = context.partition === 0 && definition.in.length > 0
+  const persistent = context.partition === 0 && hasRemoteSession(definition)
   const topic = stateTopicOf(context)
   return {
     clientId: clientIdOf(context.connector, context.clusterId, context.partition),

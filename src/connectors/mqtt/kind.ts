@@ -10,7 +10,7 @@ export const MQTT_KIND = {
   sendsByRule: true,
   destinationKeys: ['url', 'username', 'password', 'clientId', 'tls.cert', 'tls.serverName'],
   source: {
-    keys: ['url', 'username', 'clientId'],
+    keys: ['url', 'username', 'clientId', 'cleanSession'],
     warning: 'if that selects another remote session, the inbound messages in the old one are not received',
   },
   connectionKeys: ['url', 'protocol', 'clientId', 'username', 'password'],

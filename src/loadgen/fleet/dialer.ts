@@ -1,7 +1,7 @@
 import { connect, isIP, type TcpNetConnectOpts } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { connect as connectTls, createSecureContext, type PeerCertificate, type TLSSocket } from 'node:tls'
-import { hostAndPort, startConnecting, type TransportOptions } from '../../mqtt-client/transport.ts'
+import { hostAndPort, startWebSocket, type TransportOptions } from '../../mqtt-client/transport.ts'
 import { loopbackSource } from '../source-address.ts'
 import { type Broker, KEEP_ALIVE_SECONDS } from './spec.ts'
 
@@ -51,7 +51,7 @@ export class Dialer {
     const options = { host, port, noDelay: true, localAddress, onread: { buffer: input, callback } }
     if (this.#url.protocol === 'mqtt:') return connect(options)
     if (this.#url.protocol === 'mqtts:') return this.#connectTls(options, session)
-    const { socket } = await startConnecting(this.#url, this.#tls, localAddress)
+    const socket = await startWebSocket(this.#url, this.#tls, localAddress)
     // A WebSocket stream would stay half open after the broker has closed its side.
     return socket.on('end', () => socket.destroy()).on('data', (data: Buffer) => onBytes(data, data.length))
   }

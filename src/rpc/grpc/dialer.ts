@@ -42,8 +42,9 @@ export class Dialer {
    * Returns the credentials for one gRPC channel to `node`.
    * @param onSocket receives the TCP socket, so that it can be destroyed. grpc-js only closes gracefully, so
    * connections to a frozen peer would accumulate.
+   * @param onSecured is called when the connection is ready for HTTP/2
    */
-  credentialsFor(node: NodeId, onSocket: (socket: Socket) => void): ChannelCredentials {
+  credentialsFor(node: NodeId, onSocket: (socket: Socket) => void, onSecured?: () => void): ChannelCredentials {
     // grpc-js has no option for pre-shared keys, so its connector is replaced.
     const credentials = grpc().ChannelCredentials.createInsecure()
     const create = credentials._createSecureConnector.bind(credentials)
@@ -55,6 +56,7 @@ export class Dialer {
         this.#open.set(tcp, { node, protection })
         tcp.once('close', () => this.#open.delete(tcp))
         const socket = await secure(tcp, protection, { secrets: this.#options.secrets, tls: this.#tls })
+        onSecured?.()
         return { socket, secure: socket !== tcp }
       }
       return connector

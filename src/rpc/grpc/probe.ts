@@ -1,7 +1,7 @@
 /** Tests one RPC address with the handshake of service calls. It runs no method, and changes nothing on the target. */
-import { once } from 'node:events'
 import { type ClientHttp2Session, connect as connectHttp2, type IncomingHttpHeaders } from 'node:http2'
-import { Socket } from 'node:net'
+import type { Socket } from 'node:net'
+import { dial } from '../../base/net/dial.ts'
 import { parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
 import type { NodeId } from '../../domain/ids.ts'
 import { commonProtection, type Protection, type ProtectionSettings, protectionsOf } from '../protection.ts'
@@ -67,13 +67,11 @@ async function attempt(
   }
   const endpoint = parseEndpoint(address, DEFAULT_PORT)
   if (endpoint === null) return failed('unreachable', 'is invalid: it must be host:port or [ip6]:port')
-  const tcp = new Socket().on('error', () => {})
-  const abort = () => tcp.destroy()
+  let tcp: Socket | undefined
+  const abort = () => tcp?.destroy()
   signal.addEventListener('abort', abort)
-  let isConnected = false
   try {
-    await once(tcp.connect(endpoint.port, endpoint.host).setNoDelay(), 'connect', { signal })
-    isConnected = true
+    tcp = await dial(endpoint, signal)
     const socket = await secure(tcp, protection, options)
     const session = connectHttp2('http://flockmq', { createConnection: () => socket }).on('error', () => {})
     const [outcome, node, text] = await authenticate(session, options, mayProve).finally(() => session.destroy())
@@ -81,6 +79,7 @@ async function attempt(
   } catch (error) {
     const { code, message } = ((error as Error).cause ?? error) as NodeJS.ErrnoException
     const cause = code ?? message
+    const isConnected = tcp !== undefined
     if (signal.aborted && isConnected)
       return failed('timeout', "accepts a connection, but does not respond: check the node's load and the path's MTU")
     if (signal.aborted)
@@ -97,7 +96,7 @@ async function attempt(
     )
   } finally {
     signal.removeEventListener('abort', abort)
-    tcp.destroy()
+    abort()
   }
 }
 

@@ -7,6 +7,7 @@ import { errorOf, isRefusal, RESPONSE_BYTES_MAX } from './call-status.ts'
 import type { Dialer } from './dialer.ts'
 import { grpc, status } from './library.ts'
 import { type Claim, NODE_AUTH, type NodeIdentity, newNonce, prove, verify } from './node-proof.ts'
+import { targetOf } from './resolver.ts'
 import { DIAL_OPTIONS } from './transport.ts'
 
 const OPTIONS: ChannelOptions = {
@@ -56,9 +57,7 @@ export class ServiceConnection {
       this.#socket = socket
       socket.once('close', () => this.retire())
     })
-    // Prefix the peer's address with `dns:///`. Otherwise gRPC would treat an address that starts with `unix:` as a
-    // local socket.
-    this.client = new (grpc().Client)(`dns:///${node.rpc}`, credentials, OPTIONS)
+    this.client = new (grpc().Client)(targetOf(node.rpc ?? ''), credentials, OPTIONS)
   }
 
   acquire(): void {

@@ -4,6 +4,7 @@ import type { DialEvents, DialledWire, DialTarget, LinkTransport } from '../link
 import { CHANNEL_OPTIONS, CONNECT, WINDOW_BYTES } from './connect.ts'
 import type { Dialer } from './dialer.ts'
 import { grpc } from './library.ts'
+import { targetOf } from './resolver.ts'
 
 /**
  * gRPC options for connecting to another node. Each channel gets its own TCP connection, so that Raft, message delivery
@@ -44,14 +45,24 @@ class ClientWire implements DialledWire {
   readonly #events: DialEvents
   #socket: Socket | null = null
   #open = true
+  #isConnected = false
 
   constructor({ node, address }: DialTarget, dialer: Dialer, events: DialEvents) {
-    const credentials = dialer.credentialsFor(node, (socket) => {
+    const onSocket = (socket: Socket): void => {
       this.#socket = socket
       if (!this.#open) socket.destroy()
-    })
-    // Force the dns scheme, so that a peer's address cannot name a Unix socket.
-    this.#client = new (grpc().Client)(`dns:///${address}`, credentials, DIAL_OPTIONS)
+    }
+    // The link's handshake has a time limit for each step. The round trips of TCP and TLS are therefore a step of their own.
+    const onSecured = (): void => {
+      if (!this.#open || this.#isConnected) return
+      this.#isConnected = true
+      events.connected()
+    }
+    this.#client = new (grpc().Client)(
+      targetOf(address),
+      dialer.credentialsFor(node, onSocket, onSecured),
+      DIAL_OPTIONS,
+    )
     this.#events = events
     this.#call = this.#client.makeBidiStreamRequest(CONNECT.path, CONNECT.requestSerialize, CONNECT.responseDeserialize)
     this.#call.on('data', (packet: Buffer) => {
@@ -59,10 +70,6 @@ class ClientWire implements DialledWire {
     })
     this.#call.on('error', (error) => this.#closed(error.message))
     this.#call.on('end', () => this.#closed('ended by the peer'))
-    // Report the connection as open right away: gRPC buffers writes while it connects, and emits an error if it fails.
-    setImmediate(() => {
-      if (this.#open) events.connected()
-    })
   }
 
   /**

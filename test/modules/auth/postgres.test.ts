@@ -319,6 +319,8 @@ describe.skipIf(skipsPostgres())('auth: postgres', () => {
     await expect(usesTls(urlOf('either:wrong'))).rejects.toThrow('password authentication failed')
     await expect(usesTls(`${server.url}?sslmode=require`)).rejects.toThrow('set tls.ca')
     await expect(usesTls(server.url, { ca, serverName: 'other.test' })).rejects.toThrow('does not match')
+    expect(await usesTls(server.url, { ca, serverName: '127.0.0.1' })).toBe(true)
+    await expect(usesTls(server.url, { ca, serverName: '127.0.0.9' })).rejects.toThrow('does not match')
     expect(await usesTls(`${server.url}?sslmode=verify-ca`, { ca, serverName: 'other.test' })).toBe(true)
     await expect(usesTls(server.url.replace(`:${POSTGRES_USER.password}`, ''))).rejects.toThrow('none is configured')
   })

@@ -21,10 +21,7 @@ import { endAll, runCli } from './run-cli.ts'
 import { flockmqOnPath, spawnShell } from './shell.ts'
 
 // The made-up host names of these tests must not reach a DNS server.
-vi.mock(import('../../../src/cluster/underlay/shell/dns.ts'), async (original) => ({
-  ...(await original()),
-  resolveName: async () => ['127.0.0.1'],
-}))
+vi.mock(import('../../../src/base/net/resolve-host.ts'), () => ({ resolveHost: async () => ['127.0.0.1'] }))
 
 const root = mkdtempSync(join(tmpdir(), 'flockmq-init-'))
 afterEach(endAll)

@@ -34,6 +34,8 @@ export class FakeKafka {
   readonly stored: FakeRecord[] = []
   /** Returns the name of the error with which a batch is refused, or null. */
   refuse: (batch: FakeBatch) => string | null = () => null
+  /** The time for which a produce response asks the client to pause. */
+  throttleTimeMs = 0
   /** The text that accompanies a refused batch. */
   errorMessage: string | null = null
   /** Returns the name of the error that a broker's metadata has for a topic, or null. */
@@ -139,7 +141,7 @@ export class FakeKafka {
       .appendArray(topics, (w, { topic, batches }) =>
         w.appendString(topic).appendArray(batches, writeResult, true, false),
       )
-      .appendInt32(0)
+      .appendInt32(this.throttleTimeMs)
   }
 }
 

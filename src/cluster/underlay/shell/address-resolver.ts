@@ -1,9 +1,10 @@
 import { BrokerError } from '../../../base/errors.ts'
+import { resolveHost } from '../../../base/net/resolve-host.ts'
 import { within } from '../../../base/time/clock.ts'
 import type { UnderlayDriverOptions } from '../contract.ts'
 import type { Address } from '../core/index.ts'
 import { addressOf, type Endpoint, endpointOf, isLoopback, isWildcard, parseEndpoint } from './addresses.ts'
-import { advertisedAddress, interfaceIps, lookupSeeds, outgoingIp, type Resolve, reaches, resolveName } from './dns.ts'
+import { advertisedAddress, interfaceIps, lookupSeeds, outgoingIp, type Resolve, reaches } from './dns.ts'
 import type { Sockets } from './sockets.ts'
 
 /** How long startup waits for the DNS lookup of the seed nodes. */
@@ -41,7 +42,7 @@ export class AddressResolver {
     this.#options = options
     this.seeds = seeds
     this.#sockets = sockets
-    this.#resolve = options.resolve ?? resolveName
+    this.#resolve = options.resolve ?? resolveHost
   }
 
   /** Returns the address to advertise at start. It waits only a limited time for the seeds to resolve. */

@@ -1,5 +1,4 @@
 import { createSocket } from 'node:dgram'
-import { lookup } from 'node:dns/promises'
 import { isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { BrokerError } from '../../../base/errors.ts'
@@ -8,11 +7,6 @@ import type { Address } from '../core/index.ts'
 import { addressOf, type Endpoint, endpointOf, isLoopback, isWildcard, normalIp } from './addresses.ts'
 
 export type Resolve = NonNullable<UnderlayDriverOptions['resolve']>
-
-export const resolveName: Resolve = async (name) => {
-  if (isIP(name) !== 0) return [name]
-  return (await lookup(name, { all: true })).map(({ address }) => address)
-}
 
 /** True if a socket bound to `ip` can send to the address family of `target`. */
 export function reaches(ip: string, target: string): boolean {

@@ -1,12 +1,14 @@
 /** Probes the gossip and RPC ports of a node's members and seeds. */
+
 import { isIP } from 'node:net'
 import { isLoopback } from '../../../base/net/loopback.ts'
+import { resolveHost } from '../../../base/net/resolve-host.ts'
 import { systemClock, within } from '../../../base/time/clock.ts'
 import type { Member } from '../../../cluster/member-list.ts'
 import { rpcAddressOf } from '../../../cluster/member-metadata.ts'
 import type { Address } from '../../../cluster/underlay/index.ts'
 import { addressOf, endpointOf, parseEndpoint } from '../../../cluster/underlay/shell/addresses.ts'
-import { lookupSeeds, resolveName } from '../../../cluster/underlay/shell/dns.ts'
+import { lookupSeeds } from '../../../cluster/underlay/shell/dns.ts'
 import type { GossipProbe } from '../../../cluster/underlay/shell/probe.ts'
 import { describeLoopback, describeProbe, responderName } from '../../../cluster/underlay/shell/probe-text.ts'
 import type { Config } from '../../../config/index.ts'
@@ -85,7 +87,7 @@ async function findSeeds({
   const endpoints = cluster.seeds.flatMap((seed) => parseEndpoint(seed, cluster.port) ?? [])
   const hostNames = new Map<string, string>()
   const resolve = async (name: string) => {
-    const ips = (await within(systemClock, LOOKUP_MS_MAX, resolveName(name))) ?? []
+    const ips = (await within(systemClock, LOOKUP_MS_MAX, resolveHost(name))) ?? []
     if (isIP(name) === 0) for (const ip of ips) hostNames.set(ip, name)
     return ips
   }

@@ -29,7 +29,7 @@ export function convertBridge(bridge: Bridge, name: string, hostName: string, co
     clientId,
     username: section.take('remote_username')?.value,
     stateTopic: stateTopicOf(section, clientId, conversion),
-    ...convertTiming(section, protocol === 'mqttv50', conversion),
+    ...convertTiming(section, conversion),
     tls,
     ...rules,
   }
@@ -93,7 +93,7 @@ function stateTopicOf(section: Section, clientId: string, conversion: Conversion
   return undefined
 }
 
-function convertTiming(section: Section, isMqtt5: boolean, conversion: Conversion): ConfigTree {
+function convertTiming(section: Section, conversion: Conversion): ConfigTree {
   const integer = (name: string, range: [number, number]) => {
     const directive = section.take(name)
     return directive && integerOf(directive, range)
@@ -104,8 +104,10 @@ function convertTiming(section: Section, isMqtt5: boolean, conversion: Conversio
     sessionExpirySeconds: integer('bridge_session_expiry_interval', [0, 0xffffffff]),
   }
   const clean = section.takeIf('cleansession', true)
-  if (clean && isMqtt5) config.sessionExpirySeconds = 0
-  if (clean) conversion.note('changed', clean, 'the bridge queues QoS 1 messages while it is disconnected')
+  if (clean) {
+    config.cleanSession = true
+    conversion.note('changed', clean, 'the bridge still queues its outbound QoS 1 messages while it is disconnected')
+  }
   const startType = section.take('start_type')
   if (startType && wordsOf(startType)[0] !== 'automatic')
     conversion.note('changed', startType, 'the bridge always connects automatically and stays connected')

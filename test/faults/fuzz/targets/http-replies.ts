@@ -3,8 +3,8 @@ import { request } from 'node:https'
 import { readCheck, readConnectResponse } from '../../../../src/auth/http/response.ts'
 import { KeySet } from '../../../../src/auth/jwt/keys.ts'
 import { BrokerError, errorMessage } from '../../../../src/base/errors.ts'
+import { createAgent } from '../../../../src/base/net/http-agent.ts'
 import { HttpClient, type HttpClientResponse } from '../../../../src/base/net/http-client.ts'
-import { TunnelAgent } from '../../../../src/base/net/http-proxy.ts'
 import { InvalidPluginResponse } from '../../../../src/base/net/invalid-response.ts'
 import { systemClock } from '../../../../src/base/time/clock.ts'
 import type { AuthRequest } from '../../../../src/plugin/contract.ts'
@@ -38,7 +38,10 @@ export async function callAt(port: number): Promise<HttpClientResponse> {
 
 /** Sends a request through a proxy at the port. */
 export async function tunnelAt(port: number): Promise<void> {
-  const agent = new TunnelAgent(new URL(`http://127.0.0.1:${port}`), {}, { maxSockets: 1 })
+  const agent = createAgent(true, {
+    tunnel: { proxy: new URL(`http://127.0.0.1:${port}`), headers: {} },
+    maxSockets: 1,
+  })
   const options = { protocol: 'https:', host: '127.0.0.1', port, agent, failed: AbortSignal.timeout(DEADLINE_MS) }
   const sent = request(options).on('error', () => {})
   await once(sent.end(), 'response').finally(() => agent.destroy())

@@ -1,5 +1,5 @@
 /** Responses with which the Kafka library alone would throw in a timer, spin, or use unbounded memory or CPU. */
-import { Writer } from '@platformatic/kafka'
+import { createRecordsBatch, Writer } from '@platformatic/kafka'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { type Clock, systemClock } from '../../../../src/base/time/clock.ts'
 import { withServer } from '../../../faults/fuzz/mock-server.ts'
@@ -100,6 +100,21 @@ test.each([
   const server = kafkaServer({ replies: { saslAuthenticate: saslReply('', lifetimeMs) } })
   await withServer(server, (port) => runConnector(port, { ...PATIENT, ...sasl('PLAIN') }, async () => {}))
   expect(timers.mock.calls.map(([, ms]) => ms)).toContain(delayMs)
+})
+
+test('a throttled fetch is followed by a pause of that length', async () => {
+  const requests: Api[] = []
+  const pause = Promise.withResolvers<void>()
+  const after = (delayMs: number) => {
+    if (delayMs === 77_000) pause.resolve()
+    return () => {}
+  }
+  const clock: Clock = Object.create(systemClock, { monotonic: { value: () => 0 }, after: { value: after } })
+  const fetch = fetchReply(createRecordsBatch([{ topic: 't', value: Buffer.from('v') }]).buffer)
+  fetch.writeInt32BE(77_000)
+  const server = kafkaServer({ replies: { fetch }, onRequest: (api) => requests.push(api) })
+  await withServer(server, (port) => runConnector(port, PATIENT, () => pause.promise, { clock }))
+  expect(requests.filter((api) => api === 'fetch')).toHaveLength(1)
 })
 
 test('a fetch that returns nothing immediately is followed by a pause', async () => {

@@ -8,9 +8,10 @@ import { Admin, Producer } from '@platformatic/kafka'
 import { connectAsync } from 'mqtt'
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { silentLogger } from '../../../../src/base/logging.ts'
-import { type Clock, systemClock } from '../../../../src/base/time/clock.ts'
-import type { InboundMessage } from '../../../../src/connectors/contract.ts'
+import { type Clock, seededRandom, systemClock } from '../../../../src/base/time/clock.ts'
+import type { ConnectorDriver, InboundMessage } from '../../../../src/connectors/contract.ts'
 import { kafkaDriver } from '../../../../src/connectors/kafka/driver.ts'
+import { startRunner } from '../../../../src/connectors/runner/index.ts'
 import { type BrokerConfig, type ReceivedMessage, startBroker } from '../../../../src/index.ts'
 import { decodeForwarded, encodeForwarded } from '../../../../src/mqtt/codec/index.ts'
 import { kcat, readRecords } from '../../../support/kafka/kcat.ts'
@@ -18,6 +19,7 @@ import { KAFKA_USER, KafkaServer, skipsKafka } from '../../../support/kafka/serv
 import { until } from '../../../support/wait.ts'
 import { Authority, type Pem } from '../../mqtt/listener/harness.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
+import { FakeQueues, messageOf } from '../runner/rig.ts'
 import { ACCEPTED_MS, kafkaConnector, outbound } from './fixtures.ts'
 
 const START_MS_MAX = 180_000
@@ -42,6 +44,7 @@ async function open(
   const received: InboundMessage[] = []
   const failures: string[] = []
   const rejected: string[] = []
+  const warnings: string[] = []
   const connection = await kafkaDriver.open({
     ...contextOf(options, name),
     clock,
@@ -53,10 +56,11 @@ async function open(
     },
     reject: async (_message, reason) => void rejected.push(reason),
     lost: (error) => failures.push(error.message),
+    warn: (_message, problem) => void warnings.push(problem),
   })
   onTestFinished(() => connection.close())
   const payloads = (): string[] => received.map(({ payload }) => Buffer.from(payload).toString())
-  return { connection, received, failures, rejected, payloads }
+  return { connection, received, failures, rejected, warnings, payloads }
 }
 
 async function createTopic(topic: string, partitions: number, configs: Record<string, string> = {}): Promise<void> {
@@ -199,6 +203,34 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       expect((await readRecords(kafka.address, 'compacted')).map(({ key }) => key)).toEqual(['a', 'b'])
     })
 
+    test('writes each message once under a producer_byte_rate that outlasts timeoutMs', async () => {
+      // The messages of the fake queue are dated 1970, so Kafka's default retention would delete them.
+      await createTopic('quota', 1, { 'retention.ms': '-1' })
+      const entities = [{ entityType: 'client-id', entityName: 'flockmq-quota' }]
+      await admin.alterClientQuotas({
+        entries: [{ entities, ops: [{ key: 'producer_byte_rate', value: 4000, remove: false }] }],
+      })
+      const components = [{ entityType: 'client-id', matchType: 0, match: 'flockmq-quota' } as const]
+      await until(async () => expect(await admin.describeClientQuotas({ components })).toHaveLength(1))
+      const queues = new FakeQueues()
+      const parts = { clusterId: 'c', clock: systemClock, random: seededRandom(1), logger: silentLogger }
+      const { connector } = contextOf({ timeoutMs: 10_000, out: [{ filter: '#', topic: 'quota' }] }, 'quota')
+      const runner = startRunner(
+        { ...parts, queues, loadDriver: async () => kafkaDriver as ConnectorDriver },
+        connector,
+        0,
+      )
+      onTestFinished(() => runner.stop())
+      const payloads = numbers(300).map((index) => String(index).padEnd(500, '.'))
+      for (const part of [payloads.slice(0, 250), payloads.slice(250)]) {
+        queues.add(...part.map((payload) => messageOf('t', payload)))
+        await until(() => expect(queues.acknowledged).toBe(queues.messages.length))
+      }
+      expect(runner.status()).toMatchObject({ retries: 0, lastError: { message: expect.stringContaining('quota') } })
+      const stored = await kcat(kafka.address, ['-C', '-t', 'quota', '-e', '-q'])
+      expect(String(stored).trimEnd().split('\n')).toEqual(payloads)
+    })
+
     test('keeps the messages for a topic of the definition until it exists', async () => {
       const options = { createTopics: false, out: [{ filter: '#', topic: 'later' }] }
       await expect(kafkaDriver.test(contextOf(options))).rejects.toThrow('topic later: UNKNOWN_TOPIC_OR_PARTITION')
@@ -279,6 +311,52 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       const { payloads } = await open({ in: [{ topic: 'ledger' }] }, 'ledger')
       await until(async () => expect(await committedOffsets('flockmq.default.ledger')).toBe(8))
       expect(payloads()).toEqual(['committed 1', 'committed 2'])
+    })
+
+    test('members of one group that read different topics get all their records, also of new partitions', async () => {
+      const topics = ['left', 'right']
+      // The members check for new partitions every second instead of every minute.
+      const after: Clock['after'] = (delayMs, run) => systemClock.after(delayMs === 60_000 ? 1000 : delayMs, run)
+      const clock: Clock = Object.create(systemClock, { after: { value: after } })
+      const members: Awaited<ReturnType<typeof open>>[] = []
+      for (const topic of topics) {
+        await createTopic(topic, 3)
+        members.push(await open({ groupId: 'mixed', in: [{ topic }] }, topic, undefined, clock))
+        await until(async () => {
+          const group = (await admin.describeGroups({ groups: ['mixed'] })).get('mixed')
+          expect([group?.state, group?.members.size]).toEqual(['Stable', members.length])
+        })
+      }
+      const counts = () => members.map(({ payloads }) => new Set(payloads()).size)
+      for (const topic of topics)
+        await produce(
+          topic,
+          numbers(100).map((index) => `${index}:${index}`),
+        )
+      await until(() => expect(counts()).toEqual([100, 100]))
+
+      // The second member does not lead the group.
+      await admin.createPartitions({ topics: [{ name: 'right', count: 4, assignments: null }] })
+      await until(() => produce('right', ['k:new'], '-p', '3'))
+      await until(() => expect(counts()).toEqual([100, 101]))
+      expect(members.flatMap(({ failures }) => failures)).toEqual([])
+    })
+
+    test('reads its other topics while one is missing, and that one once it exists', async () => {
+      await createTopic('early', 1)
+      await produce('early', ['k:early'])
+      const options = { createTopics: false, retry: { delayMsMax: 500 } }
+      await expect(open({ ...options, in: [{ topic: 'late' }] })).rejects.toThrow('late: UNKNOWN_TOPIC_OR_PARTITION')
+      const { payloads, warnings, failures } = await open(
+        { ...options, in: [{ topic: 'late' }, { topic: 'early' }] },
+        'two',
+      )
+      await until(() => expect(payloads()).toEqual(['early']))
+      expect(warnings[0]).toBe('Cannot use Kafka topic late: UNKNOWN_TOPIC_OR_PARTITION')
+      await createTopic('late', 1)
+      await produce('late', ['k:late'])
+      await until(() => expect(payloads()).toContain('late'))
+      expect(failures).toEqual([])
     })
 
     test('shares the partitions between members, from the latest offset, and takes them back', async () => {

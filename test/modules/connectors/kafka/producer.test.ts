@@ -27,7 +27,7 @@ function tickingClock(): Clock {
   return clock
 }
 
-function run(kafka: FakeKafka, options: object) {
+function run(kafka: FakeKafka, options: object, clock = tickingClock()) {
   const queues = new FakeQueues()
   const retry = { delayMsMin: 10, delayMsMax: 20 }
   const runner = startRunner(
@@ -35,7 +35,7 @@ function run(kafka: FakeKafka, options: object) {
       queues,
       loadDriver: async () => kafkaDriver as ConnectorDriver,
       clusterId: 'c',
-      clock: tickingClock(),
+      clock,
       random: seededRandom(1),
       logger: silentLogger,
     },
@@ -62,6 +62,36 @@ function run(kafka: FakeKafka, options: object) {
 
 const numbers = (count: number): string[] => Array.from({ length: count }, (_, index) => String(index))
 const spread = (count: number): Message[] => numbers(count).map((index) => messageOf(`t/${index}`, index))
+
+test('nothing is sent while Kafka throttles, even for longer than timeoutMs', async () => {
+  const kafka = await FakeKafka.start(1, { t: [0] })
+  const clock = new ManualClock()
+  const { queues, runner, deliver, drained } = run(kafka, { ...BY_FIRST_LEVEL, timeoutMs: 3000 }, clock)
+  kafka.throttleTimeMs = 100_000
+  await deliver(messageOf('t/a', 'first'))
+  const requestedMs: number[] = []
+  kafka.intercept = () => requestedMs.push(clock.monotonic()) < 0
+  const untilMs = clock.monotonic() + 100_000
+  // The topic's metadata expires meanwhile, and its request would wait behind the quota too.
+  queues.add(messageOf('t/a', 'second'))
+  while (clock.monotonic() < untilMs) {
+    await new Promise(setImmediate)
+    clock.advance(500)
+  }
+  await drained()
+  expect(Math.min(...requestedMs)).toBe(untilMs)
+  expect(kafka.values('t')).toEqual(['first', 'second'])
+  expect(runner.status()).toMatchObject({ retries: 0, lastError: { message: expect.stringContaining('quota') } })
+})
+
+test('a missing topic of an "in" rule does not stop the "out" rules', async () => {
+  const kafka = await FakeKafka.start(1, { t: [0] })
+  const { runner, deliver } = run(kafka, { ...BY_FIRST_LEVEL, in: [{ topic: 'gone' }] })
+  await deliver(messageOf('t/a', 'up'))
+  expect(kafka.values('t')).toEqual(['up'])
+  const lastError = { message: 'Cannot use Kafka topic gone: UNKNOWN_TOPIC_OR_PARTITION' }
+  expect(runner.status()).toMatchObject({ state: 'connected', retries: 0, lastError })
+})
 
 describe('a failing partition does not repeat the records of the others', () => {
   test.each<[string, (kafka: FakeKafka) => void]>([

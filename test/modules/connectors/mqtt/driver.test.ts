@@ -406,13 +406,63 @@ describe('inbound', () => {
     expect(peer.seen('connect')[0]!.clientId).toBe('flockmq41b2e69b04cdap0')
   })
 
-  test('a refused subscription is an error that names the filter', async () => {
-    const peer = await scriptedBroker((packet) =>
-      packet.type === 'subscribe' ? { ...packet, type: 'suback', reasonCodes: [0x87] } : undefined,
-    )
-    await expect(bridge({ url: peer.url, in: [{ filter: 'secret/#' }] }).open()).rejects.toThrow(
+  const refusing =
+    (refused: Set<string>, code = 0x87): Script =>
+    (packet) =>
+      packet.type === 'subscribe'
+        ? {
+            ...packet,
+            type: 'suback',
+            reasonCodes: packet.subscriptions.map(({ filter }) => (refused.has(filter) ? code : 1)),
+          }
+        : undefined
+
+  test('a refused subscription is an error that names the filter, if the bridge has no other rule', async () => {
+    const peer = await scriptedBroker(refusing(new Set(['secret/#'])))
+    await expect(bridge({ url: peer.url, out: [], in: [{ filter: 'secret/#' }] }).open()).rejects.toThrow(
       '"secret/#": not authorized',
     )
+  })
+
+  test.each([
+    [5, 5, 0x87],
+    ['3.1.1', 4, 0x80],
+  ] as const)(
+    'MQTT %s: a refused subscription stops no other rule, and is repeated',
+    async (protocol, version, code) => {
+      const refused = new Set(['old/#'])
+      const peer = await scriptedBroker(refusing(refused, code), version)
+      const clock = new ManualClock()
+      const rules = { out: [{ filter: 'up/#' }], in: [{ filter: 'old/#' }, { filter: 'down/#' }] }
+      const { open, received, warnings } = bridge({ url: peer.url, protocol, ...rules }, undefined, clock)
+      const connection = await open()
+      expect(warnings).toEqual([expect.stringMatching(/refused the subscription to "old\/#": [^;]*$/)])
+      peer.write(inbound(1, 'down/1'))
+      expect(await connection.send([outbound('up/1')])).toEqual([null])
+      expect(received.map(({ message }) => message.topic)).toEqual(['down/1'])
+
+      refused.clear()
+      for (let round = 0; round < 2; round++) {
+        clock.advance(10_000)
+        await connection.send([outbound('up/barrier')])
+      }
+      const requested = peer.seen('subscribe').map(({ subscriptions }) => subscriptions.map(({ filter }) => filter))
+      expect(requested).toEqual([['old/#', 'down/#'], ['old/#']])
+      expect([warnings.length, peer.seen('connect').length]).toEqual([1, 1])
+    },
+  )
+
+  test.each([
+    [5, 5],
+    ['3.1.1', 4],
+  ] as const)('MQTT %s: cleanSession connects to a broker that keeps no session', async (protocol, version) => {
+    const keeps = (packet: Packet) =>
+      packet.type === 'connect' && (!packet.cleanStart || packet.properties.sessionExpiryInterval !== undefined)
+    const peer = await scriptedBroker((packet) => (keeps(packet) ? connack({}, 0x87) : undefined), version)
+    const options = { url: peer.url, protocol, in: [{ filter: 'down/#' }] }
+    await expect(bridge(options).open()).rejects.toThrow('refused the connection')
+    await bridge({ ...options, cleanSession: true }).open()
+    expect(peer.seen('subscribe')).toHaveLength(1)
   })
 })
 

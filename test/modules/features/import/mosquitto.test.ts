@@ -132,6 +132,17 @@ describe('mosquitto.conf', () => {
     expect([...problemsOf(conversion), ...notesOf(conversion, 'unconverted')]).toEqual([])
   })
 
+  test.each(['mqttv311', 'mqttv50'])('a bridge with %s keeps its cleansession', (version) => {
+    const bridgeOf = (lines: string) => {
+      const conversion = fromMosquitto(`${BRIDGE}bridge_protocol_version ${version}\ntopic down/# in 1\n${lines}`)
+      expect(problemsOf(conversion)).toEqual([])
+      return conversion.bridges[0]!.definition
+    }
+    expect(bridgeOf('cleansession true')).toMatchObject({ cleanSession: true })
+    expect(bridgeOf('cleansession false')).toMatchObject({ cleanSession: false })
+    expect(bridgeOf('')).toMatchObject({ cleanSession: false })
+  })
+
   test('of two inbound topics, the one that covers the other is kept, with the higher QoS', () => {
     const conversion = fromMosquitto(`${BRIDGE}topic a/b in 1\ntopic a/# in 0\ntopic a/c in 0`)
     expect(conversion.config.connectors).toMatchObject({ b: { in: [{ filter: 'a/#', qos: 1 }] } })
