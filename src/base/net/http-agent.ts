@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { type ClientRequestArgs, Agent as HttpAgent, type IncomingMessage, request as httpRequest } from 'node:http'
+import { type ClientRequestArgs, Agent as HttpAgent, request as httpRequest, type IncomingMessage } from 'node:http'
 import { type AgentOptions, Agent as HttpsAgent } from 'node:https'
 import { isIPv6, type Socket } from 'node:net'
 import { asConnecting, type DialTarget, dial, startTls } from './dial.ts'
