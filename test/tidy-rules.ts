@@ -1,3 +1,5 @@
+import { BASELINE_GATES } from '../src/cluster/baseline-gates.ts'
+
 /**
  * The rules of the source tree, as pure functions from a file's path and text to its violations. The tests run them on
  * the real tree, and on planted violations that they must catch.
@@ -148,6 +150,7 @@ export function checkSource(path: string, text: string): string[] {
     ...checkPurity(path, text),
     ...checkEnvironment(path, text),
     ...checkGateReads(path, text),
+    ...checkBaselineGates(path, text),
     ...checkOwnTimers(path, text),
     ...checkWholeReads(path, text),
     ...checkLookups(path, text),
@@ -429,6 +432,20 @@ function checkGateReads(path: string, text: string): string[] {
   const calls = stripComments(text, false).match(/\b(isOpen|isKeptClosed|requireGate)(\?\.)?\([^)]*/g) ?? []
   const gates = calls.flatMap((call) => call.match(/'[a-z\d-]+'/g) ?? [])
   return gates.filter((gate, at) => gates.indexOf(gate) < at).map((gate) => `${path}: reads the gate ${gate} again`)
+}
+
+const MAY_NAME_BASELINE = /^src\/(cluster\/baseline-gates\.ts$|kv\/meta\/|.*\/migrations\/)/
+const BASELINE_NAME = `['"\`](${BASELINE_GATES.join('|')})['"\`]`
+/** Names such as `users` mean other things too, so only a name that follows a word for gates counts. */
+const BASELINE_USE = new RegExp(
+  `(?:\\bgates?|Gates?|GATES?|isOpen|isKeptClosed)\\b[^\\n'"\`]{0,24}${BASELINE_NAME}`,
+  'g',
+)
+
+/** Only the frozen list, the metadata's state machine and the migrations name a baseline gate, even in a comment. */
+function checkBaselineGates(path: string, text: string): string[] {
+  if (MAY_NAME_BASELINE.test(path)) return []
+  return [...text.matchAll(BASELINE_USE)].map(([, gate]) => `${path}: names the baseline gate ${gate}`)
 }
 
 /** The product does not depend on its tests. Only a README may say where they are. */

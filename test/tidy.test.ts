@@ -357,13 +357,25 @@ test.each([
 })
 
 test.each([
-  ['src/kv/x.ts', "state.isOpen('scrub')", 1],
-  ['src/kv/x.ts', "isKeptClosed(state, 'scrub')", 1],
-  ['src/kv/x.ts', "meta.requireGate(a ? 'rules' : 'scrub', 'Cannot do that yet')", 1],
-  ['src/kv/x.ts', "state.isOpen('rules')", 0],
-  ['src/kv/older-releases.ts', "state.isOpen('scrub')", 0],
+  ['src/kv/x.ts', "state.isOpen('space-ceiling')", 1],
+  ['src/kv/x.ts', "isKeptClosed(state, 'space-ceiling')", 1],
+  ['src/kv/x.ts', "meta.requireGate(a ? 'default-role' : 'space-ceiling', 'Cannot do that yet')", 1],
+  ['src/kv/x.ts', "state.isOpen('default-role')", 0],
+  ['src/kv/older-releases.ts', "state.isOpen('space-ceiling')", 0],
 ])('a second read of a gate is caught: %s: %s', (path, text, count) => {
-  expect(checkSource(path, `isOpen('scrub')\n${text}`)).toHaveLength(count)
+  expect(checkSource(path, `isOpen('space-ceiling')\n${text}`)).toHaveLength(count)
+})
+
+test.each([
+  ['src/kv/x.ts', "state.gates.has('scrub')", 1],
+  ['src/kv/x.ts', "isKeptClosed(state, 'users')", 1],
+  ['src/kv/x.ts', "const KIND = { gate: 'streams' }", 1],
+  ['src/kv/x.ts', '// Set with the feature gate `job-rules`.', 1],
+  ['src/kv/x.ts', "records.count('users')", 0],
+  ['src/kv/meta/x.ts', "state.gates.has('users')", 0],
+  ['src/features/x/migrations/y.ts', "isKeptClosed(state, 'delayed')", 0],
+])('the name of a baseline gate is caught: %s: %s', (path, text, count) => {
+  expect(checkSource(path, text)).toHaveLength(count)
 })
 
 test('a test for a promise with instanceof is caught', () => {

@@ -21,7 +21,7 @@ const ROUNDS = 3
 
 const defer = (callback: () => void) => void setImmediate(callback)
 const common = { clock: systemClock, random: systemRandom, defer, log: silentLogger }
-const store = new Store({ isOpen: () => true, ...common, engine: new MemoryEngine(), storeId: 'n1' })
+const store = new Store({ ...common, engine: new MemoryEngine(), storeId: 'n1' })
 const inbox = createInbox({
   scheduler: realScheduler(),
   ...readParts(),

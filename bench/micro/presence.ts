@@ -51,7 +51,6 @@ const count = Number(process.argv[2] ?? 200_000)
 const path = mkdtempSync(join(tmpdir(), 'flockmq-bench-'))
 const engine = await RocksEngine.open({ path })
 const store = new Store({
-  isOpen: () => true,
   engine,
   clock: systemClock,
   random: systemRandom,

@@ -99,7 +99,6 @@ async function measure(count: number, rocksdb: boolean): Promise<void> {
   const before = usedBytes()
   const engine = await openEngine(rocksdb)
   const store = new Store({
-    isOpen: () => true,
     engine,
     clock: systemClock,
     random: systemRandom,

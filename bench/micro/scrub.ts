@@ -68,7 +68,6 @@ const stores: Store[] = NAMES.map((storeId, i) => {
     clock: systemClock,
     random: systemRandom,
     log: silentLogger,
-    isOpen: () => true,
     scrubIntervalMs: 1_000,
     send: (to, packets) => {
       const frame = Buffer.from(encodePackets(packets))

@@ -38,7 +38,6 @@ const splits = [keys[3_000]!, keys[6_000]!]
 
 for (const perTurn of [1, 16, 256, 2_048]) {
   const store = new Store({
-    isOpen: () => true,
     engine: new MemoryEngine(),
     clock: systemClock,
     random: seededRandom(1),

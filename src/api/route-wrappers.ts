@@ -5,12 +5,17 @@ import type { ApiRoute } from './index.ts'
 
 type Wrapper = <Result>(handle: () => Result | Promise<Result>) => Promise<Result>
 
-/** Makes each route that `requires` a feature gate refuse its requests while that gate is closed. */
-export function withGateChecks(routes: readonly ApiRoute[], meta: Pick<MetaSettings, 'requireGate'>): ApiRoute[] {
+/** Makes each route refuse its requests until what it `requires` is met. */
+export function withGateChecks(
+  routes: readonly ApiRoute[],
+  meta: Pick<MetaSettings, 'requireFormed' | 'requireGate'>,
+): ApiRoute[] {
   return routes.map((route) => {
     const { requires } = route
     if (requires === undefined) return route
-    return wrapped(route, (handle) => meta.requireGate(requires.gate, requires.problem).then(handle))
+    const { gate, problem } = requires
+    const met = () => (gate === undefined ? meta.requireFormed(problem) : meta.requireGate(gate, problem))
+    return wrapped(route, (handle) => met().then(handle))
   })
 }
 

@@ -46,7 +46,7 @@ export interface RouteOptions extends Access {
   concurrent?: true
   /** Set if the route changes the state of its tenant, so that no state forbids it. */
   inAnyState?: true
-  /** While this feature gate is closed, requests are refused and do not reach the handler. */
+  /** Until the cluster has formed and the gate, if any, is open, requests are refused and do not reach the handler. */
   requires?: GateRequirement
   /** The section of the API documentation that lists the route, such as `ranges`. */
   tag: string

@@ -43,7 +43,7 @@ export interface ConnectorKind<Definition extends ConnectorDefinition = Connecto
   /** Imports the driver on first use, so that a node loads only the libraries of the connectors that it runs. */
   loadDriver(): Promise<ConnectorDriver<Definition>>
   /**
-   * The feature gate that must be open to store such a connector. A kind that a release lacks needs one.
+   * The feature gate that must be open to store such a connector. A kind that the previous release lacks needs one.
    * @internal
    */
   gate?: Gate

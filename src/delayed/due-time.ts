@@ -12,11 +12,11 @@ export function civilDueTime(clock: Clock, { dueMs }: Pick<DelayedMessage, 'dueM
   return dueMs < CIVIL_DUE ? toCivil(clock, dueMs) : asCivil(dueMs - CIVIL_DUE)
 }
 
-/** Returns the due time to store for a Unix time. While the feature gate is closed, it can only be cluster time. */
-export function storedDueMs(clock: Clock, at: CivilMs, isGateOpen: boolean): number {
+/** Returns the due time to store for a Unix time. */
+export function storedDueMs(clock: Clock, at: CivilMs): number {
   // A time that has clearly passed means now, so the message does not overtake those that are already due.
   if (at < civilNow(clock) - 2 * TOLERANCE_MS) return 0
-  return isGateOpen ? CIVIL_DUE + at : toCluster(clock, at) + 1
+  return CIVIL_DUE + at
 }
 
 /** Returns the message as its id describes it, and as it must be stored in this cluster to be due at `at`. */
@@ -24,13 +24,13 @@ export function withDueTime<Message extends Pick<DelayedMessage, 'id' | 'dueMs'>
   clock: Clock,
   message: Message,
   at: CivilMs,
-): { original: Message; moved: Message; isCivil: boolean } {
+): { original: Message; moved: Message } {
   const id = Buffer.from(message.id, 'hex')
   const original = { ...message, dueMs: dueMsOf(id) }
   const isCivil = original.dueMs >= CIVIL_DUE
-  if (civilDueTime(clock, original) === at) return { original, moved: original, isCivil }
+  if (civilDueTime(clock, original) === at) return { original, moved: original }
   const dueMs = isCivil ? CIVIL_DUE + at : toCluster(clock, at)
-  return { original, moved: { ...message, id: formatId(withDueMs(id, dueMs)), dueMs }, isCivil }
+  return { original, moved: { ...message, id: formatId(withDueMs(id, dueMs)), dueMs } }
 }
 
 /** Returns the moment up to which civil due times have passed, or undefined while civil time is provisional. */

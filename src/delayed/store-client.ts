@@ -1,7 +1,6 @@
 import { BrokerError } from '../base/errors.ts'
 import { toCivil } from '../base/time/civil-time.ts'
 import type { Clock } from '../base/time/clock.ts'
-import type { Gate } from '../cluster/feature-gates.ts'
 import type { TenantId } from '../domain/ids.ts'
 import { isShared, isValidTopicFilter, isValidTopicName } from '../domain/topic.ts'
 import type { ReservedTopics } from '../events/index.ts'
@@ -38,7 +37,6 @@ export interface DelayedAdd extends MessageRecord, Pick<DelayedTopic, 'delayMs' 
 export interface DelayedClientParts {
   clock: Clock
   reservedTopics: Pick<ReservedTopics, 'has'>
-  isOpen(gate: Gate): boolean
 }
 
 /**
@@ -54,17 +52,15 @@ export class DelayedStoreClient {
   readonly #ranges: DelayedRanges
   readonly #space: KeySpace
   readonly #clock: Clock
-  readonly #isOpen: (gate: Gate) => boolean
   readonly #reserved: Pick<ReservedTopics, 'has'>
   #creation: Promise<void> | null = null
   #awaitingCreation = 0
 
-  constructor(ranges: DelayedRanges, space: KeySpace, { clock, reservedTopics, isOpen }: DelayedClientParts) {
+  constructor(ranges: DelayedRanges, space: KeySpace, { clock, reservedTopics }: DelayedClientParts) {
     this.#reserved = reservedTopics
     this.#ranges = ranges
     this.#space = space
     this.#clock = clock
-    this.#isOpen = isOpen
   }
 
   /** Resolves once the message is committed. Messages are stored in the order of the calls. */
@@ -76,7 +72,7 @@ export class DelayedStoreClient {
       record: encodeRecord(request),
       // A log entry's time is rounded down, and the message must not be early.
       delayMs: delayMs > 0 ? delayMs + 1 : 0,
-      notBeforeMs: atMs === null ? 0 : storedDueMs(this.#clock, atMs, this.#isOpen('civil-time')),
+      notBeforeMs: atMs === null ? 0 : storedDueMs(this.#clock, atMs),
       messagesMax: limits.delayedMessagesMax,
       bytesMax: limits.delayedBytesMax,
       dedup,
@@ -152,7 +148,6 @@ export class DelayedStoreClient {
   /**
    * Stores messages under their ids, ignoring quotas. A delivered message leaves no tombstone, and an overdue one is
    * published immediately. A restore is therefore idempotent only if the caller leaves out overdue messages.
-   * Rejects with UNAVAILABLE while the feature gate is closed.
    */
   async restore(messages: readonly DelayedMessage[]): Promise<DelayedRestoreOutcome[]> {
     if (messages.length === 0) return []

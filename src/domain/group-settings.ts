@@ -13,8 +13,8 @@ export interface GroupSettings {
   ackTimeoutSeconds: number
   /** 0 means no limit. */
   attemptsMax: number
-  /** Whether the group refuses subscriptions at QoS 0, and sends every message at QoS 1 (feature gate `job-rules`). */
+  /** Whether the group refuses subscriptions at QoS 0, and sends every message at QoS 1 (since 0.6.0). */
   requireAcks: boolean
-  /** Whether a dead letter begins a pause. False needs the feature gate `aside-jobs`. */
+  /** Whether a dead letter begins a pause, as it always does in data before 0.7.0. */
   deadLetterPause: boolean
 }

@@ -35,7 +35,7 @@ export interface Message {
   /** Client id of the publisher. Used for No Local and for per-publisher ordering. */
   publisher: string
   /**
-   * Set only for the command of a request (feature gate `withdrawn-commands`). It expires this many ms, from 1 to 1,000,
+   * Set only for the command of a request (since 0.5.0). It expires this many ms, from 1 to 1,000,
    * before the end of `expirySeconds`. Unlike other messages, it is then not retransmitted either.
    */
   withdrawEarlyMs?: number

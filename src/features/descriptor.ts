@@ -15,10 +15,10 @@ import type { DistService } from '../dist/index.ts'
 import type { SpaceCeilings } from '../domain/space-ceiling.ts'
 import type { EventBus, ReservedTopics } from '../events/index.ts'
 import type { createInbox } from '../inbox/index.ts'
-import type { PeerConfigurations } from '../kv/catalog/configured.ts'
 import type { CatalogEntry, CatalogKind } from '../kv/catalog/kind.ts'
 import type { KeySpace, RangeClient } from '../kv/client/client.ts'
 import type { MetaAccess } from '../kv/controller/meta-settings.ts'
+import type { Liveness } from '../kv/files/follower.ts'
 import type { ReadBudget } from '../kv/flow/read-budget.ts'
 import type { ReadScheduler } from '../kv/flow/read-scheduler.ts'
 import type { LazyKeySpaceName } from '../kv/key-spaces.ts'
@@ -141,8 +141,8 @@ export interface FeatureRanges {
   meta: MetaObserver
   /** The client of the range that stores the cluster metadata. */
   metaRanges: MetaAccess['meta']
-  /** The configurations of the other nodes. By default, there are none. */
-  clusterSettings?: PeerConfigurations
+  /** Which other nodes are stopped. By default, none is. */
+  clusterSettings?: Liveness
   /** Returns the ranges of a key space that this node leads. */
   led(keySpace: KeySpaceName): readonly RangeDescriptor[]
   /** Returns a key space that is created on first use. */

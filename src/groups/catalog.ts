@@ -3,11 +3,12 @@ import type { Logger } from '../base/logging.ts'
 import { quoted } from '../base/options/option-mapping.ts'
 import { BackgroundTask } from '../base/scheduling/background-task.ts'
 import type { TenantId } from '../domain/ids.ts'
-import { ConfiguredDefinitions, type PeerConfigurations } from '../kv/catalog/configured.ts'
+import { ConfiguredDefinitions } from '../kv/catalog/configured.ts'
 import { CatalogCopy } from '../kv/catalog/copy.ts'
 import { ChangeFinisher } from '../kv/catalog/finisher.ts'
 import { formerDefaultsIn, keyOf } from '../kv/catalog/kind.ts'
 import { type MetaAccess, MetaSettings } from '../kv/controller/meta-settings.ts'
+import type { Liveness } from '../kv/files/follower.ts'
 import { type ChangeParts, GroupChanges } from './changes.ts'
 import { type DeclaredGroup, type GroupAdmin, groupKeyOf } from './contract.ts'
 import { type GroupOptions, isGroupName, validateGroupName } from './definition.ts'
@@ -25,7 +26,7 @@ export interface GroupCatalogParts extends ChangeParts {
   ranges: {
     meta: MetaAccess['local']
     metaRanges: MetaAccess['meta']
-    clusterSettings?: PeerConfigurations
+    clusterSettings?: Liveness
     led(keySpace: 'cluster'): readonly unknown[]
   }
   node: string

@@ -186,12 +186,8 @@ function changedTo(next: GroupRecord, stored: GroupRecord): GroupRecord {
 }
 
 /** Returns the feature gates that a group's options need, each with the problem while it is closed. */
-export function gatesOfSettings(
-  settings: Pick<GroupDefinition, 'requireAcks' | 'deadLetterPause' | 'messagesMax' | 'bytesMax'>,
-) {
+export function gatesOfSettings(settings: Pick<GroupDefinition, 'messagesMax' | 'bytesMax'>) {
   const needs: { gate: Gate; problem: string }[] = []
-  if (settings.requireAcks) needs.push({ gate: 'job-rules', problem: 'A group cannot require acknowledgements yet' })
-  if (!settings.deadLetterPause) needs.push({ gate: 'aside-jobs', problem: 'A group cannot turn its pause off yet' })
   if (settings.messagesMax === 0 || settings.bytesMax === 0)
     needs.push({ gate: 'lifted-limits', problem: 'A group cannot be without a limit yet' })
   return needs

@@ -20,7 +20,6 @@ export const FORMER_DEFAULTS = { messagesMax: 1_000_000, bytesMax: 1024 ** 3, dr
 
 export const GROUP_KIND: CatalogKind<GroupRecord> = {
   noun: 'group',
-  gate: 'declared-groups',
   section: 'groups',
   tombstones: 'groups-deleted',
   limit: 'declaredGroupsMax',
@@ -28,9 +27,12 @@ export const GROUP_KIND: CatalogKind<GroupRecord> = {
   encode(record) {
     const { name, id, version, createdMs, state, declaredBy, wasConfigured } = record
     const fields = { name, id, version, createdMs, state, declaredBy, wasConfigured, ...optionsOf(record) }
-    // A group that needs neither of the feature gates `job-rules` and `aside-jobs` keeps its earlier format.
-    const gated = { requireAcks: record.requireAcks || undefined, deadLetterPause: record.deadLetterPause && undefined }
-    return Buffer.from(JSON.stringify({ ...fields, ...gated, areLimitsChosen: record.areLimitsChosen }))
+    // Defaults are left out, as in the records of 0.5.0, which has neither option.
+    const options = {
+      requireAcks: record.requireAcks || undefined,
+      deadLetterPause: record.deadLetterPause && undefined,
+    }
+    return Buffer.from(JSON.stringify({ ...fields, ...options, areLimitsChosen: record.areLimitsChosen }))
   },
   decode(value) {
     try {

@@ -34,29 +34,10 @@ export interface Inbox
     Qos2Calls,
     WillCalls,
     GroupCalls {
-  /** True once the feature gate `presence` is open. */
-  readonly recordsPresence: boolean
-
-  /** True once the feature gate `queue-limits` is open. */
-  readonly acceptsQueueLimits: boolean
-  /** True once the feature gate `queue-upkeep` is open. */
-  readonly acceptsQueueUpkeep?: boolean
   /** True once the feature gate `unlimited-queues` is open. Until then, another node may store the former default limits. */
   readonly hasCurrentDefaults?: boolean
 
-  /**
-   * True if clean-session clients may receive messages from a shared subscription's stored queue. All nodes must run a
-   * release that supports this.
-   */
-  readonly acceptsTransientMembers: boolean
-  /** Undefined until all nodes support such queues. */
-  readonly transientQueues?: TransientQueues | undefined
-
-  /** True if {@link InsertTarget.copies} and {@link FeedOptions.isListedOrdered} may be used. All nodes must support them. */
-  readonly acceptsSubscriptionSettings?: boolean
-
-  /** True once the feature gate `repeat-filter` is open, so that {@link Insert.identity} may be set. */
-  readonly filtersRepeats?: boolean
+  readonly transientQueues: TransientQueues
 
   readonly connectors: ConnectorInboxes
 

@@ -87,7 +87,6 @@ export type { ExpiryLifter } from './sessions/expiry-lifter.ts'
 export { COMMAND_OPTIONS as OWNERSHIP_OPTIONS, FREE_MS, LEASE_WAIT_MS } from './sessions/session-ownership.ts'
 export { NO_CONNECTION } from './sessions/store/session-record.ts'
 export { type InboxCoprocessor, inboxCoprocessor } from './store/coprocessor.ts'
-export { storableLimits } from './store/older-releases.ts'
 export { groupInbox, inboxStart, isSessionName, ownerNameOf } from './store/schema.ts'
 export { WILL_HANDOVER_MS } from './wills/orphaned-wills.ts'
 export { FIRING_MS } from './wills/store/will.ts'
@@ -156,7 +155,7 @@ export function createInbox(options: InboxOptions): Inbox & {
   if (options.isActive) observer.backlogs.isActive = options.isActive
   observer.backlogs.ceilings = options.ceilings
   const listing = withBacklogQueries(withFillingQuery(inboxCoprocessor, observer.backlogs), observer, scheduleScan)
-  const sweeping = withIndexedSweep(listing, observer, () => options.isOpen('indexed-sweep'))
+  const sweeping = withIndexedSweep(listing, observer)
   const pending = {
     wills: () => observer.wills.running.size - observer.heldWills,
     routeRemovals: () => observer.routeRemovals,
@@ -184,7 +183,7 @@ export function createInbox(options: InboxOptions): Inbox & {
     exporter: new InboxExporter(ranges),
     expiryLifter: new ExpiryLifter(ranges),
     restorer: new InboxRestorer(ranges),
-    filling: new FillingQueues(ranges, clock, options.isOpen),
+    filling: new FillingQueues(ranges, clock),
     deadLetters: new DeadLetterClient(ranges, options, clock, options.ceilings),
     queues: new QueueClient(ranges, options),
     queueMetrics: new QueueMetrics(observer.backlogs, led, clock, { divider, endedGroups }),

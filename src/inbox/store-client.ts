@@ -3,15 +3,7 @@ import { type Random, systemRandom, within } from '../base/time/clock.ts'
 import type { SpaceCeilings } from '../domain/space-ceiling.ts'
 import { ExpirySweeper } from './backlog/expiry-sweeper.ts'
 import { connectorInboxes } from './connectors/connector-inboxes.ts'
-import type {
-  Inbox,
-  InboxKey,
-  InboxStats,
-  InboxUsageByTenant,
-  PresencePublisher,
-  TransientQueues,
-  WillPublisher,
-} from './contract.ts'
+import type { Inbox, InboxKey, InboxStats, InboxUsageByTenant, PresencePublisher, WillPublisher } from './contract.ts'
 import type { FeedScheduler } from './feed/feed-scheduler.ts'
 import { LocalFeeds, type LocalFeedsOptions } from './feed/local-feeds.ts'
 import { Qos0Forwarder } from './feed/remote/qos0-forwarder.ts'
@@ -70,7 +62,7 @@ export class InboxNode {
   #presence: PresencePublisher | undefined
 
   constructor(options: InboxStoreClientOptions) {
-    const { ranges, observer, clock, defer, scheduler, log, node, others, leases, isOpen } = options
+    const { ranges, observer, clock, defer, scheduler, log, node, others, leases } = options
     const { random = systemRandom, mayDivide = () => false } = options
     this.#options = options
     this.#observer = observer
@@ -96,19 +88,19 @@ export class InboxNode {
       defer,
       forwarder: new Qos0Forwarder(others.peers, refused),
       feedOf: (tenant, inbox) => feeds.of(tenant, inbox),
-      isOpen,
       repeats: this.repeats,
       dropped: (key) => this.#countDropped(key, 'offline'),
     })
     const confirm = (key: Uint8Array, number: number) =>
       new Promise<void>((resolve) => ranges.mutateWith(key, { type: 'fired', key, number }, () => resolve()))
     this.calls = {
-      ...queueCalls({ ...options, random }, qos0, () => this.acceptsQueueUpkeep),
+      ...queueCalls({ ...options, random }, qos0),
       ...sessionCalls(options, ownership, confirmer),
-      ...subscriptionCalls(ranges, confirmer, options),
-      ...qos2Calls(ranges, options),
-      ...willCalls({ ranges, clock, isOpen, confirm, publisher: () => this.#publisher }),
+      ...subscriptionCalls(ranges, confirmer),
+      ...qos2Calls(ranges),
+      ...willCalls({ ranges, clock, confirm, publisher: () => this.#publisher }),
       ...groupCalls({ ...options, random }),
+      transientQueues: transientQueuesIn(ranges),
       connectors: connectorInboxes(ranges, ownership, node),
       open: feeds.open.bind(feeds),
       openGroup: feeds.openGroup.bind(feeds),
@@ -143,36 +135,8 @@ export class InboxNode {
     }
   }
 
-  get recordsPresence(): boolean {
-    return this.#options.isOpen('presence')
-  }
-
-  get filtersRepeats(): boolean {
-    return this.#options.isOpen('repeat-filter')
-  }
-
-  get acceptsQueueLimits(): boolean {
-    return this.#options.isOpen('queue-limits')
-  }
-
-  get acceptsQueueUpkeep(): boolean {
-    return this.#options.isOpen('queue-upkeep')
-  }
-
   get hasCurrentDefaults(): boolean {
     return this.#options.isOpen('unlimited-queues')
-  }
-
-  get acceptsSubscriptionSettings(): boolean {
-    return this.#options.isOpen('subscription-settings')
-  }
-
-  get acceptsTransientMembers(): boolean {
-    return this.#options.isOpen('transient-members')
-  }
-
-  get transientQueues(): TransientQueues | undefined {
-    return this.#options.isOpen('key-handover') ? transientQueuesIn(this.#options.ranges) : undefined
   }
 
   /**

@@ -1,10 +1,6 @@
-import type { Gate } from '../cluster/feature-gates.ts'
-
 export interface KeySpaceDeclaration {
   /** The node role that hosts the ranges. The balancer rules of the key space with that name are the defaults. */
   role: 'dist' | 'inbox' | 'retain'
-  /** The feature gate that must be open before the first range is created. */
-  gate: Gate
   /**
    * The options of its RocksDB column family. `memtable` and `cache` are fractions of the configured memory, on top of
    * what the other families get. They are allocated only when the family is used. `bulk` marks a family that holds
@@ -18,8 +14,8 @@ export interface KeySpaceDeclaration {
  * of lowercase letters. Only append to this table: the wire and disk formats depend on the positions.
  */
 export const LAZY_KEY_SPACES = {
-  delayed: { role: 'inbox', gate: 'delayed', rocksdb: { compaction: 'universal', memtable: 0.08, cache: 0.1 } },
-  stream: { role: 'inbox', gate: 'streams', rocksdb: { compaction: 'level', memtable: 0.25, cache: 0.5, bulk: true } },
+  delayed: { role: 'inbox', rocksdb: { compaction: 'universal', memtable: 0.08, cache: 0.1 } },
+  stream: { role: 'inbox', rocksdb: { compaction: 'level', memtable: 0.25, cache: 0.5, bulk: true } },
 } as const satisfies Record<string, KeySpaceDeclaration>
 
 export type LazyKeySpaceName = keyof typeof LAZY_KEY_SPACES

@@ -41,7 +41,7 @@ export interface MqttDependencies {
   routes: SessionRoutes
   /** The streams that clients can replay. If absent, stream subscriptions are refused. */
   streams?: {
-    catalog: Pick<StreamCatalog, 'find' | 'isEnabled' | 'allowsPrefix'>
+    catalog: Pick<StreamCatalog, 'find'>
     readers: Pick<StreamReaders, 'locate' | 'open'>
   }
   /** The registry that records which node of the cluster each client is connected to. */

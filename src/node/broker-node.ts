@@ -285,7 +285,6 @@ export class BrokerNode implements NodeParts {
         hasClients: config.node.roles.includes('mqtt'),
         isSibling: (member) => cluster.isSibling(member),
         isWorker: (member) => cluster.isWorker(member),
-        ownsClientIds: (member) => !cluster.isWorker(member) || !ranges.isOpen('node-registry'),
       },
     })
   }

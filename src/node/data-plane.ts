@@ -114,8 +114,6 @@ export interface RemoteMqttServers {
   isSibling: (member: string) => boolean
   /** Whether a member is a worker of any node. */
   isWorker: (member: string) => boolean
-  /** Whether the client registry assigns client ids to a member. */
-  ownsClientIds: (member: string) => boolean
   /**
    * Calls `listener` with the live nodes that have the mqtt role, including this one, now and on every change. Returns
    * a function that unsubscribes.
@@ -208,7 +206,7 @@ function openStores(ranges: RangeLayer, options: ScheduledOptions) {
     others: { peers, fences: ranges.fences, led: () => ranges.led('inbox') },
     isOpen: (gate) => ranges.isOpen(gate),
     division: {
-      copysets: () => (ranges.isOpen('group-partitions') ? (ranges.copysets?.('inbox') ?? 1) : 1),
+      copysets: () => ranges.copysets?.('inbox') ?? 1,
       busyLoad: () => ranges.rules?.().spreadLoad ?? 0,
       partitionsMax: (tenant) => plugins.settings.of(tenant).groupPartitionsMax,
     },
@@ -426,7 +424,6 @@ function connectMqttServers(
     hasClients,
     isSibling,
     isWorker,
-    ownsClientIds,
   }: RemoteMqttServers,
   {
     dist,
@@ -453,7 +450,6 @@ function connectMqttServers(
     incarnation: run,
     table,
     settings: plugins.settings,
-    isOpen: (gate) => ranges.isOpen(gate),
     fences: ranges.fences,
     matchOf,
     clock,
@@ -468,7 +464,7 @@ function connectMqttServers(
         peers,
         incarnation: run,
         clock,
-        isOwner: (member) => ownsClientIds(member) && isAwaited(member),
+        isOwner: (member) => !isWorker(member) && isAwaited(member),
         whenFlushed: (done) => inbox.whenSent(() => deliveries.whenFlushed(done)),
       })
     : null
@@ -494,10 +490,9 @@ function connectMqttServers(
   const userConnections = new UserConnections({
     peers,
     clock,
-    nodes: () => (inbox.acceptsQueueLimits ? [...known].filter(isAwaited) : []),
+    nodes: () => [...known].filter(isAwaited),
   })
   const cluster: RouterParts['cluster'] = {
-    isOpen: (gate) => ranges.isOpen(gate),
     whenArrived: (other, done) => deliveries.whenArrived(other, done),
     incarnation: run,
     watchPublishers,

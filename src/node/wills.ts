@@ -30,7 +30,7 @@ export class Wills implements WillPublisher {
   readonly #clock: Clock
   /** Tracks the in-flight removals of subscription routes that belonged to ended sessions. */
   readonly #removals = new TaskTracker()
-  /** The user names of failed wills, for rules. A will from before the feature gate `will-sender` has none stored. */
+  /** The user names of failed wills, for rules. A will from before 0.3.0 has none stored. */
   readonly #senders = new SizedMap<string>(heapCapacity(REMEMBERED_BYTES_MAX))
   /** The wills that wait for the publishes of their closed connections. */
   readonly #held = new Set<string>()

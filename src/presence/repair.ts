@@ -50,8 +50,6 @@ export interface PresenceRepairParts {
   states?: Pick<TenantStates, 'of'>
   /** The `retain` ranges that this node leads. */
   led: () => readonly Range[]
-  /** Whether every node encodes control characters and knows `presenceClientIds`. */
-  isUpgraded: () => boolean
   clock: Clock
   log: Logger
 }
@@ -59,7 +57,6 @@ export interface PresenceRepairParts {
 /** The scans of one tenant under unchanged conditions. */
 interface Schedule {
   patterns: readonly string[]
-  isUpgraded: boolean
   /** The earliest time of a range's first scan. With patterns it is late, so that a wrong one can be corrected. */
   firstMs: number
   /** The next scan of each range that has had one, by range id. */
@@ -78,8 +75,8 @@ export class PresenceRepair {
   /** The tenants whose next scan is not due yet, with its time, and the earliest of those times. */
   readonly #deferred = new Map<TenantId, number>()
   #deferredMs = Number.POSITIVE_INFINITY
-  /** The conditions of the previous check. */
-  #checked = { ranges: new Set<string>(), isUpgraded: false }
+  /** The ranges of the previous check. */
+  #checked = new Set<string>()
   readonly #unsubscribe: (() => void)[]
   readonly #checks: BackgroundTask
   #checkCount = 0
@@ -133,10 +130,10 @@ export class PresenceRepair {
   /** Adds the tenants of newly led ranges, and those whose deferred scan is due. */
   #findPending(ranges: readonly Range[]): void {
     const { retain, clock } = this.#parts
-    const [before, isUpgraded] = [this.#checked, this.#parts.isUpgraded()]
+    const before = this.#checked
     const ids = ranges.map(({ id }) => id)
-    this.#checked = { ranges: new Set(ids), isUpgraded }
-    const added = ids.filter((id) => isUpgraded !== before.isUpgraded || !before.ranges.has(id))
+    this.#checked = new Set(ids)
+    const added = ids.filter((id) => !before.has(id))
     for (const tenant of retain.view(new Set(added)).tenantsAfter('', Infinity)) this.#pending.add(tenant as TenantId)
     const nowMs = clock.monotonic()
     if (nowMs < this.#deferredMs) return
@@ -179,11 +176,10 @@ export class PresenceRepair {
   #scheduleOf(tenant: TenantId): Schedule | null {
     const { presence, presenceClientIds: patterns } = this.#parts.settings.of(tenant)
     if (!presence || this.#checks.isStopped) return null
-    const isUpgraded = this.#parts.isUpgraded()
     let schedule = this.#schedules.get(tenant)
-    if (schedule?.isUpgraded !== isUpgraded || !sameSetting(schedule.patterns, patterns)) {
+    if (schedule === undefined || !sameSetting(schedule.patterns, patterns)) {
       const firstMs = this.#parts.clock.monotonic() + (patterns.length === 0 ? 0 : PRESENCE_GRACE_MS)
-      schedule = { patterns, isUpgraded, firstMs, ranges: new Map() }
+      schedule = { patterns, firstMs, ranges: new Map() }
       this.#schedules.set(tenant, schedule)
     }
     return schedule

@@ -12,8 +12,7 @@ import { afterSubtree, readSlotMessage, tenantOf, tenantStart, topicKey } from '
 const ALL_TENANTS = { start: Buffer.of(1), end: Buffer.of(0xff) }
 
 /**
- * Reads retained messages in bulk, for a backup. Use it only once all nodes support backups, which the feature gate
- * `backup` indicates.
+ * Reads retained messages in bulk, for a backup.
  */
 export class RetainExporter {
   readonly #ranges: Pick<RetainRanges, 'query'>

@@ -7,7 +7,7 @@ import type { RetainRanges } from './ranges.ts'
 import type { LastValueResult, LastValueStep } from './store/last-value.ts'
 import { lastValueTenant, topicKey } from './store/schema.ts'
 
-/** The client of the records of rules with `changed`. Use it only once the feature gate `changed-memory` is open. */
+/** The client of the records of rules with `changed`. */
 export class LastValues {
   readonly #ranges: RetainRanges
   readonly #quota: RetainQuota

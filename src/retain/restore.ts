@@ -13,8 +13,7 @@ type Retained = { tenant: TenantId; message: Message }
 const PREVIEW_KEYS_MAX = 1_000
 
 /**
- * Restores retained messages from a backup, ignoring the tenants' quotas. Use it only once every node supports
- * restores, that is, while the feature gate `backup` is open.
+ * Restores retained messages from a backup, ignoring the tenants' quotas.
  */
 export class RetainRestorer {
   readonly #ranges: RetainRanges

@@ -55,14 +55,14 @@ export const CHANNEL = {
   clock: 17,
   /** Carries the long polls with which a node waits for new records in a stream's partition. */
   streamTail: 18,
-  /** Carries requests for the number of a user's connections (feature gate `queue-limits`). */
+  /** Carries requests for the number of a user's connections (since 0.4.0). */
   userConnections: 19,
   /** Carries API requests that publish a command and wait for its reply. */
   commandRequests: 20,
-  /** Carries the fences of deleted tenants to a Raft candidate, ahead of a vote (feature gate `tenant-lifecycle`). */
+  /** Carries the fences of deleted tenants to a Raft candidate, ahead of a vote (since 0.6.0). */
   tenantFences: 21,
-  /** Carries requests that wait for the live messages before a retained one (feature gate `retained-order`). */
+  /** Carries requests that wait for the live messages before a retained one (since 0.7.0). */
   liveBarrier: 22,
-  /** Carries the client ids whose closed connections still have publishes to route (feature gate `publisher-queues`). */
+  /** Carries the client ids whose closed connections still have publishes to route (since 0.8.0). */
   handovers: 23,
 } as const

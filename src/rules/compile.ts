@@ -28,11 +28,6 @@ export function parseRules(raw: unknown): RuleDefinition[] {
   return definitions
 }
 
-/** Returns {@link RuleSet.gated} for a list of rules. Throws {@link InvalidRule}. */
-export function gatedIn(raw: unknown): string | null {
-  return compileRules(readDefinitions(raw), ANY_TOPIC).gated
-}
-
 /** Compiles the result of {@link parseRules}. Throws {@link InvalidRule}, also for a literal topic that the host refuses. */
 export function compileRules(definitions: readonly RuleDefinition[], host: RuleHost): RuleSet {
   const patterns = { count: 0, instructions: 0 }
@@ -48,7 +43,7 @@ function compileRule(
 ): CompiledRule {
   const { name, filter, set, forEach } = definition
   const warnings: RuleWarning[] = []
-  const findings: Place['findings'] = { slips: [], gated: null }
+  const findings: Place['findings'] = { slips: [] }
   if (filter.startsWith('$') && host.topicProblem(exampleTopic(filter, 'x'), name) !== null)
     warnings.push({ field: 'filter', position: null, message: 'messages on reserved topics meet no rule' })
 
@@ -109,7 +104,6 @@ function compileRule(
     builtIn: definition.builtIn === true,
     onlyMoves: onlyMoves(definition),
     warnings: warnings.slice(0, WARNINGS_MAX),
-    gated: findings.gated,
   }
 }
 

@@ -257,8 +257,6 @@ export interface RuleSet {
   readonly counters: RuleCounters[]
   /** The warnings about each definition, which hold for all messages. */
   readonly warnings: readonly (readonly RuleWarning[])[]
-  /** The first function or placeholder that needs the feature gate `rule-functions`, or null. */
-  readonly gated: string | null
   /** Whether the filter of any enabled rule matches. If not, {@link evaluate} would return the message as it is. */
   matches(topic: string): boolean
   /**

@@ -56,7 +56,6 @@ export interface CompiledRule {
   /** True if the rule only sets the topic, and reads nothing but the topic. */
   onlyMoves: boolean
   warnings: readonly RuleWarning[]
-  gated: string | null
 }
 
 const NONE: readonly never[] = Object.freeze([])
@@ -77,7 +76,6 @@ export class Evaluator implements RuleSet {
   readonly definitions: readonly RuleDefinition[]
   readonly counters: RuleCounters[]
   readonly warnings: RuleSet['warnings']
-  readonly gated: string | null
   readonly #rules: readonly CompiledRule[]
   readonly #host: RuleHost
 
@@ -85,7 +83,6 @@ export class Evaluator implements RuleSet {
     this.definitions = definitions
     this.counters = rules.map(newRuleCounters)
     this.warnings = rules.map(({ warnings }) => warnings)
-    this.gated = rules.find(({ gated }) => gated !== null)?.gated ?? null
     this.#rules = rules
     this.#host = host
   }

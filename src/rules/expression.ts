@@ -34,8 +34,8 @@ export interface Place {
   hasItem: boolean
   /** A filter that the topic is known to match. */
   filter: string
-  /** Collects the rule's likely mistakes, and the first thing in it that needs the feature gate `rule-functions`. */
-  findings: { slips: Mistake[]; gated: string | null }
+  /** Collects the rule's likely mistakes. */
+  findings: { slips: Mistake[] }
   /** Counts the patterns of all of the tenant's rules. */
   patterns: { count: number; instructions: number }
 }
@@ -373,7 +373,6 @@ class Compiler {
   }
 
   #call(name: string, overloads: readonly Overload[], args: readonly SyntaxNode[], at: number): Term {
-    if (overloads.some(({ isGated }) => isGated)) this.#place.findings.gated ??= `${name}()`
     const terms = args.map((arg) => (name === 'string' ? withDigitsAsText(this.term(arg)) : this.term(arg)))
     return call(name, overloads, terms, at)
   }
@@ -409,7 +408,6 @@ class Compiler {
     const isLoop = args[0]?.op === 'id' && !Object.hasOwn(VARIABLES, args[0].args)
     if (args.length !== 2 || isLoop)
       throw new Mistake("find takes a field's name and its value", at, "write payload.find('n', 'temp').v")
-    this.#place.findings.gated ??= 'find()'
     const from = this.#maybe(mayMiss ? asOptional(receiver) : receiver)
     if (from.type !== 'dyn' && from.type !== 'list')
       throw new Mistake(`type error: expected list, found ${from.type}`, at)

@@ -31,8 +31,6 @@ export interface Overload {
   /** The types of the arguments. A method's receiver is the first. */
   takes: readonly Type[]
   gives: Type
-  /** True if a stored rule may use it only once the feature gate `rule-functions` is open. */
-  isGated?: true
   /** `at` is the call's offset in the expression, for a fault. */
   run(work: Work, at: number, a: never, b: never, c: never): Value
 }
@@ -56,10 +54,6 @@ function overload<const Takes extends readonly Type[], Gives extends Type>(
   run: (work: Work, at: number, ...args: { -readonly [N in keyof Takes]: Native[Takes[N]] }) => Native[Gives],
 ): Overload {
   return { takes, gives, run: run as unknown as Overload['run'] }
-}
-
-function gated(overloads: readonly Overload[]): Overload[] {
-  return overloads.map((each) => ({ isGated: true, ...each }))
 }
 
 function arithmetic(operator: Operator): Overload {
@@ -212,13 +206,13 @@ export const FUNCTIONS: Table = {
         : finite(roundHalfAway(a * scale) / scale, at)
     }),
   ],
-  bits: gated([
+  bits: [
     overload(['number', 'number', 'number'], 'number', (_, at, a, from, count) => {
       if (typeof a === 'number' && !Number.isSafeInteger(a)) throw new Fault('bits needs an integer', at, String(a))
       const first = whole(from, 0, 63, 'the first bit', at)
       return BigInt.asUintN(whole(count, 1, 64 - first, 'the number of bits', at), BigInt(a) >> BigInt(first))
     }),
-  ]),
+  ],
   // biome-ignore-start lint/complexity/useMathMinMax: a number may be a bigint, for which Math.min throws
   min: [overload(['number', 'number'], 'number', (_, __, a, b) => (b < a ? b : a))],
   max: [overload(['number', 'number'], 'number', (_, __, a, b) => (b > a ? b : a))],
@@ -355,7 +349,7 @@ export const METHODS: Table = {
     }),
   ],
   split: [overload(['string', 'string'], 'list', split)],
-  replace: gated([overload(['string', 'string', 'string'], 'string', replace)]),
+  replace: [overload(['string', 'string', 'string'], 'string', replace)],
   substring: [
     overload(['string', 'number'], 'string', (work, at, text, from) => substring(work, at, text, from)),
     overload(['string', 'number', 'number'], 'string', substring),
@@ -365,8 +359,8 @@ export const METHODS: Table = {
   upperAscii: [recase(0x61)],
   hex: [encoder('hex')],
   base64: [encoder('base64')],
-  fromHex: gated([overload(['string'], 'bytes', fromHex)]),
-  fromBase64: gated([overload(['string'], 'bytes', fromBase64)]),
+  fromHex: [overload(['string'], 'bytes', fromHex)],
+  fromBase64: [overload(['string'], 'bytes', fromBase64)],
   slice: [
     overload(['bytes', 'number', 'number'], 'bytes', (_, at, bytes, from, to) => {
       const start = whole(from, 0, bytes.length, 'the start', at)
@@ -385,14 +379,14 @@ export const METHODS: Table = {
   int32le: reader(4, (bytes, at) => BigInt(bytes.readInt32LE(at))),
   float32be: reader(4, (bytes, at) => bytes.readFloatBE(at)),
   float32le: reader(4, (bytes, at) => bytes.readFloatLE(at)),
-  uint24be: gated(reader(3, (bytes, at) => BigInt(bytes.readUIntBE(at, 3)))),
-  uint24le: gated(reader(3, (bytes, at) => BigInt(bytes.readUIntLE(at, 3)))),
-  int24be: gated(reader(3, (bytes, at) => BigInt(bytes.readIntBE(at, 3)))),
-  int24le: gated(reader(3, (bytes, at) => BigInt(bytes.readIntLE(at, 3)))),
-  uint64be: gated(reader(8, (bytes, at) => bytes.readBigUInt64BE(at))),
-  uint64le: gated(reader(8, (bytes, at) => bytes.readBigUInt64LE(at))),
-  int64be: gated(reader(8, (bytes, at) => bytes.readBigInt64BE(at))),
-  int64le: gated(reader(8, (bytes, at) => bytes.readBigInt64LE(at))),
-  float64be: gated(reader(8, (bytes, at) => bytes.readDoubleBE(at))),
-  float64le: gated(reader(8, (bytes, at) => bytes.readDoubleLE(at))),
+  uint24be: reader(3, (bytes, at) => BigInt(bytes.readUIntBE(at, 3))),
+  uint24le: reader(3, (bytes, at) => BigInt(bytes.readUIntLE(at, 3))),
+  int24be: reader(3, (bytes, at) => BigInt(bytes.readIntBE(at, 3))),
+  int24le: reader(3, (bytes, at) => BigInt(bytes.readIntLE(at, 3))),
+  uint64be: reader(8, (bytes, at) => bytes.readBigUInt64BE(at)),
+  uint64le: reader(8, (bytes, at) => bytes.readBigUInt64LE(at)),
+  int64be: reader(8, (bytes, at) => bytes.readBigInt64BE(at)),
+  int64le: reader(8, (bytes, at) => bytes.readBigInt64LE(at)),
+  float64be: reader(8, (bytes, at) => bytes.readDoubleBE(at)),
+  float64le: reader(8, (bytes, at) => bytes.readDoubleLE(at)),
 }

@@ -83,7 +83,6 @@ function compileLevels(range: RegExpExecArray, place: Place, at: number, none: s
     ? to === 0 || (from >= to && (from < 0 || to > 0))
     : place.filter.split('/').slice(from, to).length === 0
   if (isEmpty) throw new Mistake('the range has no level', at, 'topic[1:3] has the levels 1 and 2, counted from 0')
-  place.findings.gated ??= `{${range[0]}}`
   return (scope) => {
     scope.spend(COST.step + 3 * scope.message.topic.length)
     const levels = scope.message.topic.split('/').slice(from, to)

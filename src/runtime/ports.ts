@@ -1,5 +1,4 @@
 import type { Random } from '../base/time/clock.ts'
-import type { Gate } from '../cluster/feature-gates.ts'
 import type { ClusterClock } from '../cluster/time/cluster-clock.ts'
 import type { UnderlayDriver, UnderlayDriverOptions } from '../cluster/underlay/index.ts'
 import type { UnderlayLoop } from '../cluster/underlay/underlay-loop.ts'
@@ -26,7 +25,7 @@ export interface MachinePorts {
   disk: DiskPort
   resources: ResourcesPort
   /** The feature gates that the node declares. */
-  gates: readonly Gate[]
+  gates: readonly string[]
 }
 
 export type Gossip = UnderlayLoop & Omit<UnderlayDriver, 'setSecrets'>

@@ -43,9 +43,9 @@ import { RESPONSE_CODEC } from '../kv/store/transport/response-codec.ts'
 import type { ServingContext } from '../process/context.ts'
 import { connectionsWithin, storeFilesWithin } from '../process/fd-limit.ts'
 import { type ClusterNode, exitOnClusterRejection, explainRemoval } from './cluster-node.ts'
+import { recordChecks } from './migrations/gate-checks.ts'
 import type { MachinePorts } from './ports.ts'
 import { ClusterSettings } from './settings/cluster-settings.ts'
-import { recordChecks } from './settings/prefix-gates.ts'
 import { reportOf } from './settings/report.ts'
 import { StoredTenantIndex } from './settings/stored-index.ts'
 import { TimelineKeeper } from './timeline-keeper.ts'
@@ -202,7 +202,6 @@ export class RangeNode implements MetricSource {
    */
   start(): void {
     this.#options.disk.engine.rewriteOnlyIf?.(() => isErasureRequired(this.meta.state))
-    this.#options.disk.engine.useGates?.((gate) => this.isOpen(gate))
     this.balanceController.start()
     this.readiness.start()
     this.slowNodes.start()
@@ -239,8 +238,7 @@ export class RangeNode implements MetricSource {
       const leader = local === undefined ? this.storeReports.leaderOf(id) : local
       return leader !== null && this.#reachableNodes().has(leader) ? leader : null
     }
-    transport.witness = ({ id }, leader) =>
-      this.meta.state.isOpen('read-witness') ? this.store.witness(id, leader) : undefined
+    transport.witness = ({ id }, leader) => this.store.witness(id, leader)
     transport.isLeaderUnlinked = ({ id }) => {
       const leader = this.storeReports.leaderOf(id)
       return leader !== null && !this.#reachableNodes().has(leader) && this.#membersIn('alive').has(leader)
@@ -292,7 +290,6 @@ export class RangeNode implements MetricSource {
       gossipedRanges: () => this.storeReports.rangesOf(keySpace),
       send: (store, range, message) => this.leaseLinks.send(store as NodeId, 'node', range, message),
       attach: (receiver) => this.leaseLinks.attach('node', receiver),
-      fastTakeover: () => this.meta.state.isOpen('fast-takeover'),
       refusesConnections: (node) => peers.refusesConnections(node as NodeId),
       lonely: () => underlay.cluster?.lonely === true,
     }
@@ -435,7 +432,6 @@ export class RangeNode implements MetricSource {
       isCache: (store) =>
         isCache(store === cluster.underlay.self.id ? cluster.underlay.self : cluster.underlay.member(store as NodeId)),
       snapshotBytesPerSecond: config.store.copyBytesPerSecond,
-      isOpen: (gate) => this.meta.state.isOpen(gate),
       stores: () => this.storeReports.stores(),
     })
   }
@@ -553,7 +549,7 @@ export class RangeNode implements MetricSource {
       takeSyncMs: () => this.store.takeShortestSyncMs(),
       linksDown: (forMs) => this.readiness.linksDown(forMs),
       isServing: () => !this.balanceController.draining && this.readiness.health().ready,
-      isEnabled: () => this.isOpen('slow-nodes') && isEnabled(this.rules(), 'slow-nodes'),
+      isEnabled: () => isEnabled(this.rules(), 'slow-nodes'),
       isDemotable: demoteWhenSlow,
       withdrawalChanged: (isWithdrawn) => this.matchLeases.setRenewing(!isWithdrawn),
       clock,
@@ -595,7 +591,7 @@ export class RangeNode implements MetricSource {
       hasClockSkew: (host) => peers.clocks.apart.has(host),
       slowStores: () => this.slowNodes.list().map(({ id }) => id),
       leaderless: () => catalog.leaderless(),
-      suppliedSplits: () => (this.isOpen('split-points') ? this.splitPoints.union() : undefined),
+      suppliedSplits: () => this.splitPoints.union(),
       isLinked: (host) => peers.linkState(host, 'raft') === 'open',
       rules: () => this.rules(),
       meta: () => this.meta.state,

@@ -2,8 +2,8 @@
  * Keeps this node's timeline, which maps cluster time to civil time, equal to that of the other nodes.
  *
  * The leader of the meta range compares the machines' wall clocks with the timeline, and records each change in the
- * cluster metadata, from which the others take it. A node decides for itself while it is the only member, or while the
- * feature gate is closed.
+ * cluster metadata, from which the others take it. A node decides for itself while it is the only member, or until the
+ * cluster has formed or has a timeline.
  */
 
 import { asBuffer } from '../base/bytes/binary.ts'
@@ -123,16 +123,16 @@ export class TimelineKeeper {
   #check(): When {
     const { clock, local } = this.#parts
     const { civil } = clock
-    const isOpen = local.state.isOpen('civil-time')
-    const isAlone = this.#isAlone()
-    const isLocal = isAlone || !isOpen
     const record = this.#readRecord()
+    const isShared = record !== null || local.state.isFormed
+    const isAlone = this.#isAlone()
+    const isLocal = isAlone || !isShared
     const isCurrent = record?.rank === clock.rank
     if (!isLocal && isCurrent) civil.outageMs = 0
     const agreed = isAlone ? (civil.agreed ?? record?.timeline) : (record?.timeline ?? civil.agreed)
     if (agreed) this.#agree(agreed)
 
-    const isLeader = isOpen && this.#parts.leadsMeta()
+    const isLeader = isShared && this.#parts.leadsMeta()
     const isEstablished = clock.rank > 0 && (isAlone || clock.rank % 2 === 0)
     const offsetsMs = isEstablished ? this.#readClocks() : null
     if (offsetsMs === null || !(isLocal || isLeader)) this.#behindSinceMs = null

@@ -42,8 +42,6 @@ export class StreamNode implements MetricSource {
     this.bytes = observer.bytes
     const ranges = options.serve(streamCoprocessor, observer, { commandBytes })
     const store = new StreamStoreClient(ranges, options.space, observer, options.led)
-    const countsMarks = () => options.ranges.meta.state.isOpen('stream-marks')
-    store.countsMarks = countsMarks
     this.store = store
     this.removal = new TenantWalk<Uint8Array>(async (name, key) => {
       if (!(await options.space.confirm())) return null
@@ -55,7 +53,7 @@ export class StreamNode implements MetricSource {
     const { repairer, meter } = this.catalog
     observer.onBytes = (stream, bytes) => meter.add(stream, bytes)
     store.onAbsent = ({ id }) => repairer.check(id, 0)
-    this.#retention = new RetentionDriver({ ...options, ranges, observer, repairer, countsMarks })
+    this.#retention = new RetentionDriver({ ...options, ranges, observer, repairer })
     this.catalog.watch((changed) => this.#retention.catalogChanged(changed))
   }
 

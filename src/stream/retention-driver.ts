@@ -22,8 +22,6 @@ export interface RetentionParts {
   repairer: Pick<StreamRepairer, 'check' | 'isOutdated'>
   /** Returns the ids of the ranges that this node leads. */
   led(): ReadonlySet<string>
-  /** Whether the feature gate `stream-marks` is open. */
-  countsMarks(): boolean
   clock: Clock
   log: Logger
 }
@@ -72,7 +70,7 @@ export class RetentionDriver {
       const { range, head } = observer.heads.get(name)!
       if (!led.has(range)) continue
       const hasWork = head.dropFrom < head.dropTo || isOverRetention(head, nowMs) || isTombstoneExpired(head, nowMs)
-      const hasMarkWork = areMarksExpired(head, nowMs) || this.#mustCountMarks(head)
+      const hasMarkWork = areMarksExpired(head, nowMs) || hasUncountedMarks(head)
       if ((hasWork || hasMarkWork) && !this.#running.has(name)) this.#waiting.add(name)
     }
     this.#startWaiting()
@@ -109,14 +107,10 @@ export class RetentionDriver {
     }
   }
 
-  #mustCountMarks(head: Head): boolean {
-    return hasUncountedMarks(head) && this.#parts.countsMarks()
-  }
-
   async #clean(name: PartitionName, head: Head): Promise<void> {
     const { ranges } = this.#parts
     const { dropFrom, dropTo } = head
-    if (this.#mustCountMarks(head)) await mutate(ranges, { type: 'countMarks', name })
+    if (hasUncountedMarks(head)) await mutate(ranges, { type: 'countMarks', name })
     if (dropFrom === dropTo) return void (await mutate(ranges, { type: 'expire', name }))
     const end = head.removedMs > 0 ? OFFSET_MAX : dropTo
     let segment = dropFrom

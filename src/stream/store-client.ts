@@ -40,8 +40,6 @@ type AppendDone = Parameters<StreamStore['append']>[3]
 export class StreamStoreClient implements StreamStore {
   /** Called when a request other than an append finds that a partition does not exist. */
   onAbsent: (stream: StreamRef) => void = () => {}
-  /** Whether the feature gate `stream-marks` is open. */
-  countsMarks: () => boolean = () => false
   readonly #ranges: StreamRanges
   readonly #space: KeySpace
   readonly #observer: StreamObserver
@@ -76,7 +74,7 @@ export class StreamStoreClient implements StreamStore {
     const retentionBytes = checkInteger('size limit', Math.ceil(stream.retentionBytes / stream.partitions))
     if (!this.#space.exists) await this.#space.ensure()
     await Promise.all(names.map((name) => mutate(this.#ranges, { type, name, version, retentionMs, retentionBytes })))
-    if (this.countsMarks()) await Promise.all(names.map((name) => mutate(this.#ranges, { type: 'countMarks', name })))
+    await Promise.all(names.map((name) => mutate(this.#ranges, { type: 'countMarks', name })))
   }
 
   async remove(stream: StreamRef): Promise<void> {

@@ -39,7 +39,6 @@ function quota(byDefault: number, max: number, subject: string) {
     max,
     unit: 'count',
     live: true,
-    gate: 'tenant-lifecycle',
     sentence,
   } as const
 }

@@ -1,6 +1,6 @@
 /**
  * The first topic levels that were ordinary in an earlier release, by the tenant setting that gives them a meaning. Such a
- * setting counts as false until its feature gate is open.
+ * setting counts as false until the upgrade from such a release has checked who uses the prefix.
  */
 export const PREFIX_LEVELS = {
   delayedPublish: '$delayed',

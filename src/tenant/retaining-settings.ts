@@ -1,5 +1,5 @@
 /**
- * Protects stored data until the cluster has stored its settings, which needs the feature gate `stored-settings`. Until
+ * Protects stored data until the cluster has stored its settings, which releases up to 0.5.0 did not. Until
  * then, every node uses the value that keeps the most, of its own file and those that the other nodes gossip.
  */
 import { sameSetting, type TenantSettings } from './settings.ts'

@@ -54,7 +54,6 @@ export const CLIENT_SETTINGS = {
     max: 65_535,
     unit: 'count',
     live: true,
-    gate: 'send-window',
     sentence:
       "Unacknowledged messages that a client is sent, like a Receive Maximum, from its next connection. With 0, its Receive Maximum or the broker's estimate applies.",
   },
@@ -233,7 +232,7 @@ export const CLIENT_SETTINGS = {
     type: 'choice',
     default: 'auto',
     choices: ['auto', 'oldest', 'newest', 'refuse'],
-    choiceGates: { refuse: 'queue-limits', auto: 'unlimited-queues' },
+    choiceGates: { auto: 'unlimited-queues' },
     live: true,
     sentence:
       "What a session's full queue does: drop its 'oldest' or 'newest' message that is not in flight, or 'refuse' QoS 1 and 2 publishes (0x97) until it has space. 'auto' is 'oldest' for a persistent session, and disconnects a clean one (0x97).",
@@ -242,7 +241,6 @@ export const CLIENT_SETTINGS = {
     type: 'boolean',
     default: false,
     live: true,
-    gate: 'queue-limits',
     sentence:
       'Lets users and roles only lower queueMessagesMax, queueBytesMax and publishesPerSecondMax, not raise them.',
   },

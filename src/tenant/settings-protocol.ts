@@ -76,8 +76,6 @@ export const PROTOCOL_SETTINGS = {
     type: 'boolean',
     default: false,
     live: true,
-    // The setting has no gate of its own. This one came with the same release.
-    gate: 'backup',
     sentence:
       'Refuses control characters and Unicode non-characters in topics, filters, client ids and user names (MQTT 5.0 5.4.9).',
   },

@@ -7,8 +7,8 @@ export interface SettingTable {
     readonly default: boolean | number | string | readonly string[]
     readonly live: true
     /**
-     * The feature gate that must be open before the setting is stored in the cluster. Every setting that a release does
-     * not know needs a gate which that release lacks, because it cannot restore a backup that has the setting.
+     * The feature gate that must be open before the setting is stored in the cluster. Every setting that the previous
+     * release does not know needs one.
      * @internal
      */
     readonly gate?: Gate

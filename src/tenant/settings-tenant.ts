@@ -1,5 +1,4 @@
 import { ORDER_KEY_PATTERN } from '../domain/group-order.ts'
-import { LAZY_KEY_SPACES } from '../kv/key-spaces.ts'
 import { CLIENT_SETTINGS } from './settings-client.ts'
 import type { SettingTable } from './settings-table.ts'
 
@@ -43,21 +42,18 @@ export const TENANT_SETTINGS = {
     max: 100_000_000,
     unit: 'count',
     live: true,
-    gate: 'changed-memory',
     sentence: 'Maximum values that rules with `changed` remember; 0 = none. Further topics are not filtered.',
   },
   streamReplay: {
     type: 'boolean',
     default: true,
     live: true,
-    gate: LAZY_KEY_SPACES.stream.gate,
     sentence: 'Replays a stream to a client that subscribes to $stream/NAME. If false, such filters are ordinary ones.',
   },
   delayedPublish: {
     type: 'boolean',
     default: true,
     live: true,
-    gate: LAZY_KEY_SPACES.delayed.gate,
     sentence:
       'Stores a message for $delayed/SECONDS/TOPIC and publishes it to TOPIC when due. If false, such topics are ordinary ones.',
   },
@@ -68,7 +64,6 @@ export const TENANT_SETTINGS = {
     max: 100_000_000,
     unit: 'count',
     live: true,
-    gate: LAZY_KEY_SPACES.delayed.gate,
     sentence: 'Maximum pending delayed messages; 0 = none are accepted.',
   },
   delayedBytesMax: {
@@ -78,7 +73,6 @@ export const TENANT_SETTINGS = {
     max: 16 * GIB,
     unit: 'bytes',
     live: true,
-    gate: LAZY_KEY_SPACES.delayed.gate,
     sentence: 'Maximum total size of pending delayed messages, including their topics and properties.',
   },
   queueFanoutMax: {
@@ -123,19 +117,16 @@ export const TENANT_SETTINGS = {
   },
   groupQueueMessagesMax: {
     ...CLIENT_SETTINGS.queueMessagesMax,
-    gate: 'queue-limits',
     sentence:
       'Maximum messages queued for one shared subscription; 0 = no limit. If only queueMessagesMax is set, that applies.',
   },
   groupQueueBytesMax: {
     ...CLIENT_SETTINGS.queueBytesMax,
-    gate: 'queue-limits',
     sentence:
       'Maximum bytes queued for one shared subscription; 0 = no limit. If only queueBytesMax is set, that applies.',
   },
   groupQueueDropPolicy: {
     ...CLIENT_SETTINGS.queueDropPolicy,
-    gate: 'queue-limits',
     sentence:
       "What an undeclared group's full queue does. 'auto' is 'oldest'. If only queueDropPolicy is set, that applies.",
   },
@@ -156,7 +147,6 @@ export const TENANT_SETTINGS = {
     max: 86_400,
     unit: 'seconds',
     live: true,
-    gate: 'delivery-windows',
     sentence:
       'How long a member of any shared subscription may be silent before its unacknowledged QoS 1 messages go to other members. Set it above your longest job, because those messages can be processed twice; 0 = no limit.',
   },
@@ -173,7 +163,6 @@ export const TENANT_SETTINGS = {
     default: [],
     pattern: '^[^/+#]{1,128}$',
     itemsMax: 100,
-    gate: 'subscription-settings',
     allowed:
       'a list of up to 100 group names, such as jobs for $share/jobs/#, each of up to 128 characters without /, + and #',
     live: true,
@@ -185,7 +174,6 @@ export const TENANT_SETTINGS = {
     default: [],
     pattern: ORDER_KEY_PATTERN,
     itemsMax: 100,
-    gate: 'group-selection',
     allowed: 'a list of up to 100 entries GROUP:KEY, where KEY is publisher, topic, or one of level1 to level99',
     live: true,
     sentence:
@@ -194,7 +182,6 @@ export const TENANT_SETTINGS = {
   queueOrderedGroups: {
     type: 'boolean',
     default: false,
-    gate: 'key-handover',
     live: true,
     sentence:
       'Whether an ordered group of only clean sessions gets a queue, which keeps its order when members change.',
@@ -202,7 +189,6 @@ export const TENANT_SETTINGS = {
   groupRequireAcks: {
     type: 'boolean',
     default: true,
-    gate: 'job-rules',
     live: true,
     sentence:
       'Whether a newly declared group requires acknowledgements, unless its definition says otherwise or maximumQos is 0.',
@@ -213,7 +199,6 @@ export const TENANT_SETTINGS = {
     min: 1,
     max: 32,
     unit: 'count',
-    gate: 'group-partitions',
     live: true,
     sentence: "Maximum partitions into which a busy group's queue is divided. Lowering it merges none.",
   },
@@ -221,7 +206,6 @@ export const TENANT_SETTINGS = {
     type: 'choice',
     default: 'user',
     choices: ['user', 'client-id'],
-    gate: 'session-owners',
     live: true,
     sentence:
       "Who may resume a stored session: only its 'user', or with 'client-id' any user who may use its client id and its subscriptions. Use 'client-id' if a client's user name changes between logins. An upgraded cluster may have that as its default.",
@@ -230,7 +214,6 @@ export const TENANT_SETTINGS = {
     type: 'choice',
     default: 'single',
     choices: ['single', 'copy-each'],
-    gate: 'subscription-settings',
     live: true,
     sentence:
       "What a client receives if several of its subscriptions match a message: 'single' sends one copy with all subscription identifiers, and 'copy-each' one copy per identifier, up to 32. Node-RED with MQTT 5 needs 'copy-each'.",
@@ -247,7 +230,6 @@ export const TENANT_SETTINGS = {
     type: 'boolean',
     default: false,
     live: true,
-    gate: 'presence',
     sentence:
       "Keeps each client's online state in a retained message at $presence/CLIENT_ID. A change applies to a client from its next CONNECT.",
   },
@@ -258,7 +240,6 @@ export const TENANT_SETTINGS = {
     itemsMax: 32,
     allowed: 'a list of up to 32 client id patterns, such as meter-*, each of up to 128 characters',
     live: true,
-    gate: 'presence-client-ids',
     sentence:
       'Limits presence to the client ids that match one of these patterns, in which * matches any text; empty = all clients. Other clients leave the lists and counts immediately. Subscribers still get their states for 15 minutes, so that a mistake can be corrected. A client that is added gets a state at its next CONNECT.',
   },
@@ -270,7 +251,6 @@ export const TENANT_SETTINGS = {
     unit: 'seconds',
     retains: true,
     live: true,
-    gate: 'presence',
     sentence:
       'How long the presence state of an offline client is kept. A change applies to a client from its next CONNECT.',
   },
@@ -278,7 +258,6 @@ export const TENANT_SETTINGS = {
     type: 'boolean',
     default: false,
     live: true,
-    gate: 'rules',
     sentence:
       'Keeps the latest Sparkplug B NBIRTH and DBIRTH messages as retained copies under $sparkplug/certificates/, and reserves $sparkplug/ for the broker.',
   },

@@ -43,7 +43,7 @@ export function defaultSettings(): TenantSettings {
 }
 
 /**
- * Returns the feature gate that must be open before a value is stored, or null if every release can read it.
+ * Returns the feature gate that must be open before a value is stored, or null if the previous release can read it.
  * @internal
  */
 export function gateOfSetting(name: keyof TenantSettings, value?: unknown): Gate | null {

@@ -1,4 +1,5 @@
 /** Follows the upgrade guide with one node. `test/compat/upgrade` upgrades clusters under load. */
+
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { isInHistory, obtainRelease, RELEASES } from '../compat/release.ts'

@@ -5,7 +5,7 @@
 
 import { type ChildProcess, fork } from 'node:child_process'
 import { Argument, Command, InvalidArgumentError, Option } from 'commander'
-import { GATE_RELEASES, type GateRelease } from '../../src/cluster/feature-gates.ts'
+import { GATE_RELEASES, type GateRelease } from '../support/released-gates.ts'
 import type { Outcome, Task } from './worker.ts'
 import { LONG, SLOW_NODES } from './world/plan.ts'
 

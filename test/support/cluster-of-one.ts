@@ -27,7 +27,6 @@ export const LEASE_PORTS: LeasePorts = {
   send: unreachable,
   attach: () => {},
   lonely: () => true,
-  fastTakeover: () => true,
   refusesConnections: async () => false,
 }
 
@@ -47,7 +46,6 @@ export class ClusterOfOne implements RemoteMqttServers {
   readonly hasClients = true
   readonly isSibling = () => false
   readonly isWorker = () => false
-  readonly ownsClientIds = () => true
   readonly #clock: Clock
   readonly #defer: (callback: () => void) => void
   /** A separate generator, so that the cluster does not change what a test's seed replays. */
@@ -87,9 +85,15 @@ export class ClusterOfOne implements RemoteMqttServers {
   }
 
   clientRegistry(): ClientRegistryDriver {
-    const { peers, incarnation, ownsClientIds: isOwner } = this
+    const { peers, incarnation } = this
     const whenFlushed = (done: () => void) => done()
-    const clients = new ClientRegistryDriver({ peers, incarnation, isOwner, whenFlushed, clock: this.#clock })
+    const clients = new ClientRegistryDriver({
+      peers,
+      incarnation,
+      isOwner: () => true,
+      whenFlushed,
+      clock: this.#clock,
+    })
     clients.setMembers([peers.node])
     return clients
   }

@@ -48,7 +48,7 @@ export class MemoryRecords extends LocalRecords implements RecordStore {
 
   #run(command: RecordCommand): RecordWriteResult {
     checkRecordCommand(command)
-    if (!this.writable) throw new BrokerError('UNAVAILABLE', 'The feature gate "users" is not open')
+    if (!this.writable) throw new BrokerError('UNAVAILABLE', 'The cluster has not formed')
     const { writes, result } = applyRecordCommand(command, this.reader)
     this.#engine.apply({ writes: writes.map((write) => ({ family: 'cluster', write })), sync: false })
     if (this.loaded) this.applied(writes)

@@ -61,7 +61,7 @@ const send: typeof links.send = (to, packets) => {
   messages += packets.length
   links.send(to, packets)
 }
-const store = engine === null ? null : new Store({ isOpen: () => true, engine, storeId: name, send, fatal, ...common })
+const store = engine === null ? null : new Store({ engine, storeId: name, send, fatal, ...common })
 if (store !== null) links.attach(store)
 
 let knownRanges: readonly RangeDescriptor[] = []

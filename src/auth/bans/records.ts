@@ -38,7 +38,7 @@ export interface Ban extends BanTarget {
   createdMs: number
   /** When the ban expires, as Unix time in ms. Null if it never does. */
   expiresMs: number | null
-  /** Whose token set a tenant's ban. Absent if it was set before the feature gate `tenant-lifecycle` opened. */
+  /** Whose token set a tenant's ban. Absent if it was set before 0.6.0. */
   setBy?: BanSetter
 }
 

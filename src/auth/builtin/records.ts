@@ -39,9 +39,9 @@ export const USER_LIMITS = {
 
 /** What users and roles store about their limits. */
 export interface Limited {
-  /** Each limit comes from the user, or else from the first of its roles that has it (feature gate `queue-limits`). */
+  /** Each limit comes from the user, or else from the first of its roles that has it (since 0.4.0). */
   limits?: UserLimits
-  /** The limits that a tenant's token has set, which cannot exceed its settings (feature gate `capped-limits`). */
+  /** The limits that a tenant's token has set, which cannot exceed its settings (since 0.5.0). */
   cappedLimits?: CappedLimit[]
 }
 

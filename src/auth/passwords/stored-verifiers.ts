@@ -32,7 +32,6 @@ export interface StoredVerifiersOptions {
   isEnabled: boolean
   /** False in a worker, which leaves deletions to its main process. */
   deletes: boolean
-  isGateOpen(): boolean
   clock: Clock
   log: Logger
 }
@@ -178,7 +177,7 @@ export class StoredVerifiers {
 
   /** Resolves with false if the step must be repeated later. Never rejects. */
   async #step(): Promise<boolean> {
-    if (!this.#records.loaded || !this.#options.isGateOpen()) return false
+    if (!this.#records.loaded || !this.#records.writable) return false
     try {
       await this.#key?.maintain(this.#pending.size > 0)
       const key = this.#key?.current ?? null

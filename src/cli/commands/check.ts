@@ -50,26 +50,17 @@ export function addCheck(program: Command, finish: Finish) {
     .description('Verify the data directory of a stopped node, and report damaged records.')
     .argument('<directory>', 'data directory')
     .option('--json', 'print JSON')
-    .option(
-      '--prepare-downgrade',
-      'if there is no damage, remove the unused column families that an older release cannot open',
-    )
+    .option('--prepare-downgrade', 'prepare the directory for the previous release; nothing needs to change for 0.8.0')
     .addHelpText('after', examples('flockmq check /var/lib/flockmq', 'flockmq check data --json'))
   command.action(async (folder, flags) => finish(await check(folder, flags)))
   return command
 }
 
-/**
- * Verifies every record in the data directory of a stopped node. Fails if a node is running there. It changes
- * the store only with `prepareDowngrade`, and only if there is no damage.
- */
+/** Verifies every record in the data directory of a stopped node, and changes nothing. Fails if a node is running there. */
 async function check(path: string, flags: FlagsOf<typeof addCheck>): Promise<number> {
   const dataDir = openExistingDataDirectory(path)
   try {
     const found = await readAll(dataDir)
-    // Closing the database drops its unused column families.
-    if (flags.prepareDowngrade && found.damaged === 0 && found.records > 0)
-      await (await openOfflineEngine(dataDir)).close()
     process.stdout.write(flags.json ? escapeJson(formatJson(dataDir, found)) : escapeLines(formatText(dataDir, found)))
     return found.damaged === 0 ? EXIT.ok : EXIT.failed
   } finally {

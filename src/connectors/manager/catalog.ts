@@ -43,10 +43,6 @@ export class ConnectorCatalog extends CatalogChanges<ConnectorRecord> {
     this.#options = options
   }
 
-  get storesBridgeState(): boolean {
-    return this.#options.local.state.isOpen('bridge-state')
-  }
-
   protected quotaFor({ tenant }: ConnectorRecord): number {
     return countQuotaOf(this.#options.settings, tenant, 'connectorsMax')
   }
@@ -98,7 +94,7 @@ export class ConnectorCatalog extends CatalogChanges<ConnectorRecord> {
       const problem = `cannot be changed from ${record.definition[key]} to ${definition[key]}; create a connector with another name, and delete this one once its backlog is empty`
       throw invalidDefinition([{ key, problem }])
     }
-    const removed = this.storesBridgeState ? removedRules(record.definition, definition) : null
+    const removed = removedRules(record.definition, definition)
     const kept = withinLimits([...(removed === null ? [] : [removed]), ...(record.formerRules ?? [])], definition)
     const formerRules = kept.length === 0 ? undefined : kept
     return { ...record, version: record.version + 1, state: 'starting', definition, formerRules }

@@ -122,7 +122,6 @@ export class ConnectorOperations implements ConnectorControl {
   }
 
   async addFormerRules(tenant: TenantId, name: string, rules: readonly FormerRules[]): Promise<boolean> {
-    if (!this.#catalog.storesBridgeState) return false
     const missingFrom = ({ formerRules = [] }: ConnectorRecord) =>
       rules.filter((each) => !formerRules.some((known) => isDeepStrictEqual(known, each)))
     const record = await this.#catalog.change(checkedKey(tenant, name), (stored) => {
@@ -137,7 +136,7 @@ export class ConnectorOperations implements ConnectorControl {
   async setRemoteSession({ tenant, name, id }: Connector, clientId: string | null): Promise<void> {
     const key = recordKey(tenant, name)
     const remoteSession = clientId ?? undefined
-    if (!this.#catalog.storesBridgeState || this.#catalog.copy.records.get(key)?.remoteSession === remoteSession) return
+    if (this.#catalog.copy.records.get(key)?.remoteSession === remoteSession) return
     await this.#catalog.change(key, (stored) => (stored?.id === id ? { ...stored, remoteSession } : stored))
   }
 

@@ -2,9 +2,10 @@ import type { Logger } from '../../base/logging.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import { type Clock, within } from '../../base/time/clock.ts'
 import type { NodeId } from '../../domain/ids.ts'
-import { ConfiguredDefinitions, type PeerConfigurations } from '../../kv/catalog/configured.ts'
+import { ConfiguredDefinitions } from '../../kv/catalog/configured.ts'
 import { ChangeFinisher } from '../../kv/catalog/finisher.ts'
 import type { MetaAccess } from '../../kv/controller/meta-settings.ts'
+import type { Liveness } from '../../kv/files/follower.ts'
 import type { TenantStates } from '../../tenant/index.ts'
 import type {
   ConnectorDefinition,
@@ -24,8 +25,8 @@ export interface ManagerOptions {
   self: NodeId
   catalog: ConnectorCatalog
   local: MetaAccess['local']
-  /** The configurations of the other nodes. By default, there are none. */
-  peers?: PeerConfigurations
+  /** Which other nodes are stopped. By default, none is. */
+  peers?: Liveness
   queues: Pick<ConnectorQueues, 'setConnectors'>
   /** Only an active tenant's connectors run. By default, all tenants are active. */
   states?: Pick<TenantStates, 'isActive' | 'watch' | 'catchUp'>

@@ -58,7 +58,6 @@ export function withoutFormerLimits(
 
 export const CONNECTOR_KIND: CatalogKind<ConnectorRecord> = {
   noun: 'connector',
-  gate: 'connectors',
   section: CONNECTORS_SECTION,
   tombstones: 'connectors-deleted',
   limit: 'connectorsMax',
@@ -103,17 +102,13 @@ export function toStoredJson(value: object): string {
   return JSON.stringify(value, (key, item) => (NEWER_DEFAULTS.get(key) === item ? undefined : item))
 }
 
-/** Returns the feature gates, besides `connectors`, that must be open before a record is stored. */
-export function gatesOfRecord({
-  definition,
-  originCluster,
-}: Pick<ConnectorRecord, 'definition' | 'originCluster'>): Gate[] {
+/** Returns the feature gates that must be open before a record is stored. */
+export function gatesOfRecord({ definition }: Pick<ConnectorRecord, 'definition'>): Gate[] {
   const { gate } = kindOf(definition.type)
   const gates: Gate[] = gate === undefined ? [] : [gate]
   if (!definition.deadLetterPause) gates.push('dead-letter-queues')
   if (isBridge(definition) && definition.cleanSession) gates.push('clean-bridges')
-  const resends = isBridge(definition) && definition.out.some((rule) => rule.resendRetained)
-  return resends || originCluster !== undefined ? [...gates, 'bridge-state'] : gates
+  return gates
 }
 
 /** Decodes a stored connector record. Returns null if this release cannot read it. */

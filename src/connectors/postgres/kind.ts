@@ -9,7 +9,6 @@ export const POSTGRES_KIND = {
   check: checkPostgresDefinition,
   urlWarnings: (url: string, tls: unknown): string[] => postgresWarnings({ url, tls: tls as PostgresOptions['tls'] }),
   loadDriver: async () => (await import('./driver.ts')).postgresDriver,
-  gate: 'postgres-connector',
   sendsByRule: true,
   urlHasNoToken: true,
   destinationKeys: ['url', 'password', 'tls.cert', 'tls.serverName', 'events.table'],

@@ -36,7 +36,7 @@ export type DelayedCommand =
   | ClaimCommand
   /** Deletes the batch and its messages, if it is the batch with this first number. */
   | { type: 'finish'; tenant: TenantId; firstNumber: number }
-  /** Deletes all keys of the tenant (feature gate `tenant-lifecycle`). */
+  /** Deletes all keys of the tenant (since 0.6.0). */
   | { type: 'remove-tenant'; tenant: TenantId }
 
 /** `unfinished` means that an earlier claim created the batch, so some of it may have been published. */

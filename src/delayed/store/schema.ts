@@ -27,7 +27,7 @@ import type { DelayedMessage, DelayedUsage } from '../contract.ts'
 
 export const PART = { batch: 0x62, head: 0x68, message: 0x6d, marks: 0x71 } as const
 export const ID_BYTES = 18
-/** Marks a due time as civil time. It needs the feature gate `civil-time`. */
+/** Marks a due time as civil time. Since 0.3.0. */
 export const CIVIL_DUE = 2 ** 47
 
 const VERSION = 1

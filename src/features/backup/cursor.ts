@@ -19,7 +19,7 @@ export interface BackupCursor {
 }
 
 const VERSION = 1
-/** Replaces the version if the position has `continuesGroup` (feature gate `group-partitions`). */
+/** Replaces the version if the position has `continuesGroup` (since 0.4.0). */
 const CONTINUES_GROUP = 2
 export const CURSOR_FORMAT = binaryFormat('the backup cursor', 'INVALID_ARGUMENT')
 

@@ -1,7 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import { civilNow, requireCivilSettled } from '../../base/time/civil-time.ts'
 import { type Clock, sleep } from '../../base/time/clock.ts'
-import { gateClosed } from '../../cluster/feature-gates.ts'
 import type { ExportPosition } from '../../inbox/index.ts'
 import { ANY_KEY } from '../../kv/controller/meta-settings.ts'
 import type { ClusterRecord } from '../../kv/meta/index.ts'
@@ -9,7 +8,7 @@ import { TENANT_SECTION } from '../../runtime/settings/tenant-records.ts'
 import { type BackupCursor, decodeCursor, encodeCursor } from './cursor.ts'
 import { type BackupRecord, BLOCK_BYTES, BLOCK_RECORDS_MAX, RecordEncoder } from './format/index.ts'
 import type { BackupPage } from './pages.ts'
-import type { BackupFormat, BackupScope, BackupStage, ExportParts } from './stage.ts'
+import { type BackupFormat, type BackupScope, type BackupStage, type ExportParts, metaSettingsOf } from './stage.ts'
 import { TimeConverter } from './times.ts'
 
 /**
@@ -40,16 +39,16 @@ export class BackupExport {
    */
   async page(scope: BackupScope, after: string | null): Promise<BackupPage> {
     const parts = this.#parts
-    const { format, meta, clock } = parts
+    const { format, clock } = parts
     const given = after === null ? null : decodeCursor(format, after)
+    await metaSettingsOf(parts).requireFormed('Cannot back up yet')
     await this.#catchUp()
     await parts.verifyMeta?.(given === null ? 0 : META_VERIFIED_MS)
     const { id: cluster, foundedMs } = this.#checkCluster(given)
     await requireCivilSettled(clock)
-    const timeMs = meta.state.isOpen('backup-origins') ? Math.floor(civilNow(clock)) : undefined
+    const timeMs = Math.floor(civilNow(clock))
     const encoder = new RecordEncoder(format)
-    const isCivil = meta.state.isOpen('civil-time')
-    const convert = toBackupRecord(format, clock, isCivil)
+    const convert = toBackupRecord(format, clock)
     let hasTenantData = false
     const add = (stored: BackupRecord) => {
       hasTenantData ||= format.tenantOf(stored) === scope.tenant
@@ -60,7 +59,7 @@ export class BackupExport {
     let stage = given === null ? this.#stageFrom(0) : format.stages.find(({ name }) => name === given.stage)
     let position: ExportPosition | null = given?.position ?? null
     for (let reads = 0; stage !== undefined && reads < READS_MAX && !isFull(); reads++) {
-      position = await stage.export!.read({ parts, scope, position, isCivil, add, isFull }, parts.features)
+      position = await stage.export!.read({ parts, scope, position, add, isFull }, parts.features)
       if (position === null) stage = this.#stageFrom(format.stages.indexOf(stage) + 1)
     }
     // Only a cluster-wide token can name the wrong tenant.
@@ -105,7 +104,6 @@ export class BackupExport {
   #checkCluster(cursor: BackupCursor | null): ClusterRecord {
     const { state } = this.#parts.meta
     if (state.cluster === null) throw new BrokerError('UNAVAILABLE', 'Cannot back up: the node is not in a cluster yet')
-    if (!state.isOpen('backup')) throw gateClosed('backup', 'Cannot back up yet', 'CONFLICT')
     if (cursor !== null && cursor.cluster !== state.cluster.id) {
       throw new BrokerError('INVALID_ARGUMENT', 'Cannot continue the backup: it was begun in another cluster')
     }
@@ -114,16 +112,12 @@ export class BackupExport {
 }
 
 /** Returns a function that applies the export hooks of all stages to a stored record, and converts its times. */
-export function toBackupRecord(
-  format: BackupFormat,
-  clock: Clock,
-  isCivil: boolean,
-): (stored: BackupRecord) => BackupRecord {
+export function toBackupRecord(format: BackupFormat, clock: Clock): (stored: BackupRecord) => BackupRecord {
   const times = new TimeConverter(format, clock)
   const hooks = format.stages.flatMap(({ onExport }) => onExport ?? [])
   return (stored) => {
     let record = stored
     for (const hook of hooks) record = hook(record, clock)
-    return isCivil ? times.toCivil(record) : record
+    return times.toCivil(record)
   }
 }

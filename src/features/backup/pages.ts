@@ -20,7 +20,7 @@ export interface BackupOrigin {
   id: string
   /** When it was founded, as Unix time in ms. */
   foundedMs: number
-  /** Its civil time before the page was read (feature gate `backup-origins`). */
+  /** Its civil time before the page was read (since 0.7.0). */
   timeMs?: number | undefined
 }
 

@@ -63,7 +63,7 @@ export function backupRoutes(parts: BackupDownloadParts) {
 }
 
 export function backupTimeRoutes(freshness: BackupFreshness) {
-  const requires = { gate: 'backup-times', problem: 'Backups are not recorded yet' } as const
+  const requires = { problem: 'Backups are not recorded yet' }
   return [
     route('POST /backup/attempt', {
       role: 'admin',

@@ -6,10 +6,7 @@ export const BACKUP_STATUS = object({
 })
 
 export const RESTORE_STATE = object({
-  isEnabled: field(
-    'boolean',
-    'False while an upgrade keeps the feature gate `restore-barrier` closed. Nothing is refused then.',
-  ),
+  isEnabled: field('boolean', 'Always true.'),
   unreachable: list(TEXT, 'The nodes that have not confirmed the change. They apply it when they catch up.'),
   refusals: list(TEXT, 'What this node refuses now because of restores.'),
 })

@@ -29,8 +29,8 @@ export interface BackupStage<Parts = unknown> {
   export?: {
     /** The byte that stands for the stage in a cursor. */
     code: number
-    /** The stage is left out while this gate is closed, because an older node may serve the next page. */
-    gate?: Gate
+    /** The stage is left out while this gate is closed, because a node of the previous release may serve the next page. */
+    gate?: Gate | undefined
     /** Adds the records of one storage read. Returns the position at which to continue, or null at the end. */
     read(step: ExportStep, feature: Parts): Promise<ExportPosition | null> | ExportPosition | null
   }
@@ -121,8 +121,7 @@ export interface ExportStep {
   scope: BackupScope
   /** Null at the start of the stage. It comes from the caller, so it must never select data outside the scope. */
   position: ExportPosition | null
-  /** Whether the backup holds civil times. `add` converts those that the record's type declares. */
-  isCivil: boolean
+  /** Converts the times that the record's type declares to civil time. */
   add(record: BackupRecord): void
   isFull(): boolean
 }
@@ -131,8 +130,6 @@ export interface RestoreStep {
   parts: RestoreParts
   /** The validated records of the batch, of all types, in cluster time. */
   records: readonly BackupRecord[]
-  /** Whether the backup's times were civil times. */
-  isCivil: boolean
   options: RestoreOptions
   report: RestoreReport
 }

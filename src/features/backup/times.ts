@@ -1,6 +1,6 @@
 /**
  * Converts the times in backup records. A backup holds civil times, because the cluster that restores it has another
- * cluster time. While the feature gate is closed it holds cluster times, which an earlier release expects.
+ * cluster time.
  */
 import { asCivil, toCivil, toCluster } from '../../base/time/civil-time.ts'
 import type { Clock } from '../../base/time/clock.ts'

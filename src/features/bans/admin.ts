@@ -61,19 +61,15 @@ export class BanAdmin {
   readonly #bans: BanList
   readonly #clock: Clock
   readonly #quotas: CountQuotas | undefined
-  readonly #storesSetter: () => boolean
 
-  /** @param storesSetter whether every node protects the operator's bans */
   constructor(
     records: RecordStore,
     bans: BanList,
     clock: Clock,
     networkWarnings: NetworkWarnings = () => [],
-    storesSetter = (): boolean => false,
     quotas?: CountQuotas,
   ) {
     this.#quotas = quotas
-    this.#storesSetter = storesSetter
     this.#records = records
     this.#networkWarnings = networkWarnings
     this.#bans = bans
@@ -116,7 +112,7 @@ export class BanAdmin {
     by: BanSetter = 'operator',
   ): Promise<BanInfo> {
     const createdMs = Math.floor(this.#clock.now())
-    const setter = target.tenant !== null && this.#storesSetter() && { setBy: by }
+    const setter = target.tenant !== null && { setBy: by }
     const write = encodeBan({
       ...target,
       ...setter,
@@ -180,7 +176,7 @@ export class BanAdmin {
 
   #limitOf(tenant: string, by: BanSetter): number {
     if (by === 'tenant') return countQuotaOf(this.#quotas, tenant, 'bansMax')
-    return BAN_LIMITS.bansMax + (tenant !== '' && this.#storesSetter() ? OPERATOR_RESERVE : 0)
+    return BAN_LIMITS.bansMax + (tenant !== '' ? OPERATOR_RESERVE : 0)
   }
 
   #infoOf(ban: Ban): BanInfo {

@@ -1,6 +1,5 @@
 import { checkBanRecord } from '../../auth/bans/records.ts'
 import { decodeRevocation, encodeRevocation, isRevocation } from '../../auth/bans/revocation-records.ts'
-import { ofType } from '../backup/stage.ts'
 import type { TableBackup } from '../backup/stages/tables.ts'
 
 /** The table also holds the revoked certificates. */
@@ -8,8 +7,6 @@ const BANS: TableBackup = {
   table: 'bans',
   code: 4,
   check: (row) => (isRevocation(row) ? encodeRevocation(decodeRevocation(row)) : checkBanRecord(row)),
-  // Skipping a revocation would grant access.
-  requiredGates: (records) => (ofType(records, 'row').some(isRevocation) ? ['revocations'] : []),
 }
 
 export const BANS_BACKUP = { tables: [BANS] }

@@ -20,8 +20,7 @@ export function revocationRoutes(admin: RevocationAdmin, listeners: readonly Cer
     route('PUT /revocations/{key}', {
       role: 'operate',
       requires: {
-        gate: 'revocations',
-        problem: 'Cannot revoke yet, so use `flockmq bans add certificate FILE --all-tenants`',
+        problem: 'Cannot revoke yet',
       },
       tag: 'bans',
       summary: 'Revoke the key of a device or a CA in all tenants, and disconnect its clients.',

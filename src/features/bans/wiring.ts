@@ -13,7 +13,7 @@ const NAME_LENGTH_MAX = 64
 /** Returns the routes for bans and revocations. */
 export function wireBans(parts: ServingParts) {
   const { bans, listening } = parts
-  const { records, meta } = parts.ranges
+  const { records } = parts.ranges
   const clock = civilClock(parts.clock)
   const hidden = new HiddenAddresses(parts)
   const listeners = listening.map(({ name, trust }) => ({ name, trust, tls: parts.config.mqtt.listeners[name]!.tls }))
@@ -25,11 +25,8 @@ export function wireBans(parts: ServingParts) {
     clock,
     proxied: () => [...new Set(keys.entries(PROXIED_PREFIX).map(({ key }) => key.slice(PROXIED_PREFIX.length)))].sort(),
   })
-  const storesSetter = () => meta.state.isOpen('tenant-lifecycle')
   return [
-    ...banRoutes(
-      new BanAdmin(records, bans, clock, (networks) => hidden.warnings(networks), storesSetter, parts.plugins.settings),
-    ),
+    ...banRoutes(new BanAdmin(records, bans, clock, (networks) => hidden.warnings(networks), parts.plugins.settings)),
     ...revocationRoutes(revocations, listeners),
   ]
 }

@@ -344,7 +344,7 @@ function sumByClient(drops: readonly { clientId: string; count: number }[]): Map
 
 /**
  * Returns a copy of the session's details with the total number of messages dropped for it. The nodes' counts of
- * overflows (`queueDrops`) also cover those that a persistent session did not store before the gate `queue-admin`.
+ * overflows (`queueDrops`) also cover those that a persistent session did not store before 0.4.0.
  */
 function withDrops(session: SessionInfo, queueDrops: ReadonlyMap<string, number>): FoundSession {
   const overflow = session.persistent ? (queueDrops.get(session.client) ?? 0) : 0

@@ -1,4 +1,4 @@
-import { BrokerError, errorMessage } from '../../base/errors.ts'
+import { errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { BackgroundTask } from '../../base/scheduling/background-task.ts'
 import type { Clock } from '../../base/time/clock.ts'
@@ -114,7 +114,6 @@ export class Replacement {
     // A decommission that an operator has begun stays the operator's.
     if (!isCurrent() || state().members.get(id)?.leaving !== false) return
     try {
-      this.#requireUpgraded()
       await decommissioner.begin(id, false)
     } catch (error) {
       if (this.#obstacle === null)
@@ -128,14 +127,6 @@ export class Replacement {
     this.#obstacle = null
     store.save({ ...succession, requested: id })
     log.warn({ node: name, host: id }, 'Replacing the dead node of the same name: decommissioning it')
-  }
-
-  /** An older release may finish a decommission without checking the quorums. */
-  #requireUpgraded(): void {
-    const { members, state } = this.#options
-    const isOld = ({ id }: Member) => state().members.get(id)?.features.includes('member-profiles') === false
-    const old = members().find((member) => member.state !== 'dead' && isOld(member))
-    if (old !== undefined) throw new BrokerError('CONFLICT', `Upgrade ${old.name} first: it runs an older release`)
   }
 
   /** Follows a requested decommission until it has finished or was cancelled. */

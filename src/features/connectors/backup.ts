@@ -187,9 +187,7 @@ async function restoreFormerRules(
   const usable = rules.filter((each) => !JSON.stringify(each).includes(MASK))
   const isStored = usable.length === 0 || (await connectors.addFormerRules(record.tenant, record.name, usable))
   if (isStored && usable.length === rules.length) return
-  const cause = isStored
-    ? 'the backup lacks their secrets'
-    : 'they exceed the limit, or the feature gate bridge-state is closed'
+  const cause = isStored ? 'the backup lacks their secrets' : 'they exceed the limit'
   report.warn(
     `Some rules that updates had removed from ${describe(record)} are not restored: ${cause}. Queued messages that match no rule become dead letters`,
   )

@@ -1,6 +1,5 @@
-import { asCivil, civilNow, formatCivil, toCivil, toCluster } from '../../base/time/civil-time.ts'
+import { asCivil, civilNow, formatCivil, toCluster } from '../../base/time/civil-time.ts'
 import { lastTimestamp } from '../../base/time/hlc.ts'
-import { gateClosed } from '../../cluster/feature-gates.ts'
 import { civilDueTime, type DelayedStoreClient, withDueTime } from '../../delayed/index.ts'
 import type { TenantId } from '../../domain/ids.ts'
 import type { Message } from '../../domain/message.ts'
@@ -48,11 +47,10 @@ export const DELAYED_BACKUP: BackupStage<Parts> = {
   types: [DELAYED],
   export: {
     code: 9,
-    gate: 'delayed',
-    async read({ parts, scope, position, isCivil, add }, { delayed }) {
+    async read({ parts, scope, position, add }, { delayed }) {
       const { messages, next } = await delayed.exportPage(scope.tenant, position?.from ?? null)
       for (const each of messages) {
-        add({ type: 'delayed', ...each, dueMs: isCivil ? civilDueTime(parts.clock, each) : each.dueMs })
+        add({ type: 'delayed', ...each, dueMs: civilDueTime(parts.clock, each) })
       }
       return positionAt(next)
     },
@@ -81,16 +79,12 @@ const LEFT_OUT =
  * has it published.
  */
 async function restoreDelayed(step: RestoreStep, { delayed, delayedDeadLetters }: Parts): Promise<void> {
-  const { parts, isCivil, options, report } = step
+  const { parts, options, report } = step
   const { clock } = parts
   const { dryRun, publishOverdue } = options
   const given = ofType(step.records, 'delayed')
   if (given.length === 0) return
-  const forms = given.map((each) =>
-    withDueTime(clock, each, isCivil ? asCivil(each.dueMs) : toCivil(clock, each.dueMs)),
-  )
-  if (!isCivil && forms.some((each) => each.isCivil))
-    throw gateClosed('civil-time', 'Cannot restore a delayed message for a Unix time yet')
+  const forms = given.map((each) => withDueTime(clock, each, asCivil(each.dueMs)))
   const records = forms.map(({ moved }) => moved)
   const outcomes = await delayed.preview(records)
   // The cluster that made the backup may still have a message under its original id.

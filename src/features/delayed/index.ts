@@ -29,7 +29,6 @@ export const delayedFeature = {
       led: () => ledIds('delayed'),
       isHeld: (tenant) => !context.states.isActive(tenant),
       watchHeld: (listener) => context.states.watch(listener),
-      isOpen: (gate) => ranges.isOpen(gate),
     })
     const delayed = node.client
     context.rangeBytes.set('delayed', node.bytes)

@@ -19,7 +19,7 @@ declare module '../backup/format/records.ts' {
   }
 }
 
-const { section, gate, encode, decode } = GROUP_KIND
+const { section, encode, decode } = GROUP_KIND
 
 const DECLARED_GROUP: RecordType<DeclaredGroupRecord> = {
   name: 'declaredGroup',
@@ -43,7 +43,6 @@ export const GROUP_BACKUP: BackupStage<{ groups: GroupCatalog }> = {
   types: [DECLARED_GROUP],
   export: {
     code: 12,
-    gate,
     read: (step) =>
       readInOrder(step, settingsIn(step, section), (setting) => {
         const group = decode(setting.value)
@@ -57,9 +56,8 @@ export const GROUP_BACKUP: BackupStage<{ groups: GroupCatalog }> = {
       }),
   },
   requiredGates(records) {
-    const groups = ofType(records, 'declaredGroup')
-    const needs = groups.flatMap(({ value }) => decode(value) ?? []).flatMap(gatesOfSettings)
-    return groups.length > 0 ? [gate, ...new Set(needs.map((need) => need.gate))] : []
+    const groups = ofType(records, 'declaredGroup').flatMap(({ value }) => decode(value) ?? [])
+    return groups.flatMap(gatesOfSettings).map(({ gate }) => gate)
   },
   async restore(step, { groups }) {
     for (const record of ofType(step.records, 'declaredGroup')) await restoreGroup(step, groups, record)

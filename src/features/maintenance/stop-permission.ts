@@ -87,8 +87,7 @@ export class StopPermission {
    * the range's voters must both show it.
    */
   #canReserve({ ranges, nodes }: AllRanges): boolean {
-    const { settings, readiness } = this.#options
-    if (!settings.state.isOpen('stop-reservations')) return false
+    const { readiness } = this.#options
     return (
       readiness.hasQuorum('cluster') ||
       ranges.some((range) => range.service === 'cluster' && mayHaveQuorum(range, nodes))

@@ -42,8 +42,6 @@ export interface RequesterParts {
   meter?: TrafficMeter
   publisher: Pick<ApiPublisher, 'publish'>
   clock: Clock
-  /** Whether the feature gate `withdrawn-commands` is open. */
-  canWithdraw(): boolean
 }
 
 /** Limits the requests that wait for a reply, and divides them between tenants. */
@@ -79,7 +77,7 @@ export class Requester {
   /** Rejects with the signal's reason when that aborts. Everything is freed by the time the promise settles. */
   async request(request: CommandRequest, signal: AbortSignal): Promise<RequestOutcome> {
     signal.throwIfAborted()
-    const { table, publisher, clock, canWithdraw } = this.#parts
+    const { table, publisher, clock } = this.#parts
     const { tenant, holder, replyTopic, timeoutMs } = request
     const command = commandOf(request)
     const topic = replyTopic ?? command.responseTopic!
@@ -107,8 +105,7 @@ export class Requester {
           stage = 'publishing'
           const { expirySeconds, withdrawEarlyMs } = lifetimeOf(request, leftMs)
           command.expirySeconds = expirySeconds
-          const earlyMs = canWithdraw() ? withdrawEarlyMs : 0
-          publisher.publish(tenant, command, !holder.isOperator, earlyMs).then(({ reasonCode }) => {
+          publisher.publish(tenant, command, !holder.isOperator, withdrawEarlyMs).then(({ reasonCode }) => {
             if (stage === 'publishing') stage = 'published'
             isMatched = reasonCode !== REASON.NO_MATCHING_SUBSCRIBERS
           }, reject)

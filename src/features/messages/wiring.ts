@@ -26,7 +26,6 @@ export function wireMessages({ config, cluster, dataPlane, plugins, mqttClient, 
 export function wireRequests(parts: ServingParts) {
   const { config, cluster, ranges, dataPlane, publisher, clock } = parts
   const { table, router } = dataPlane.parts
-  const canWithdraw = (): boolean => ranges.meta.state.isOpen('withdrawn-commands')
   const requests = new RequestRouter({
     peers: cluster.peers,
     registry: cluster.registry,
@@ -35,7 +34,7 @@ export function wireRequests(parts: ServingParts) {
     requester:
       parts.mqtt === null
         ? null
-        : new Requester({ table, topics: router.topics, meter: router.meter, publisher, clock, canWithdraw }),
+        : new Requester({ table, topics: router.topics, meter: router.meter, publisher, clock }),
     isEvicted: () => ranges.isEvicted(),
   })
   return requestRoutes(requests, messageBodyBytes(config.mqtt.limits.packetBytesMax))

@@ -41,7 +41,6 @@ const CAUSES: Record<NonNullable<SplitTolerance['cause']>, string> = {
   roles: 'node.roles separates their services',
   'replica-counts': 'their replica counts differ',
   disabled: 'the balancer range-spread is off',
-  upgrade: 'the feature gate home-copyset is not open yet',
   moving: 'replicas are still moving',
 }
 
@@ -58,7 +57,7 @@ export function clusterTolerance(
   if (isAlone || state.ranges.length === 0 || (state.gaps ?? []).length > 0) return tolerance
   tolerance.networkSplits = describeSplits(splitTolerance(state, rules), votersOf(state, names))
   const keySpaces = state.ranges.map(({ descriptor }) => descriptor.service)
-  if (rules.hasHome && hasNodesForTwoFailures(state))
+  if (hasNodesForTwoFailures(state))
     tolerance.twoFailuresCommand = twoFailuresCommand(keySpaces, rules, textsOf(sources.meta.state))
   return tolerance
 }

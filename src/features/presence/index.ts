@@ -29,9 +29,7 @@ export const presenceFeature = {
       start: (router) => {
         publisher = new Presence({ router, retain, settings, states, clock, log })
         inbox.announcePresenceTo(publisher)
-        // Every node that has this gate also encodes control characters in topics.
-        const isUpgraded = () => ranges.isOpen('presence-client-ids')
-        repair = new PresenceRepair({ retain, settings, states, led, isUpgraded, clock, log })
+        repair = new PresenceRepair({ retain, settings, states, led, clock, log })
       },
       // The states are retained messages, and go with those.
       tenantData: {

@@ -10,7 +10,7 @@ const PREFIX = field('string', 'Only client ids that start with this text.')
 
 /** The routes that read presence states. Like the session routes, which show the same facts, they need the role `read`. */
 export function presenceRoutes(presence: PresenceAdmin) {
-  const requires = { gate: 'presence', problem: 'Presence is not recorded yet' } as const
+  const requires = { problem: 'Presence is not recorded yet' }
   return [
     route('GET /tenants/{tenant}/presence', {
       requires,

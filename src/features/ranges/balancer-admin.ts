@@ -1,17 +1,14 @@
 import type { Static } from '@sinclair/typebox'
 import { BrokerError } from '../../base/errors.ts'
-import { gateClosed } from '../../cluster/feature-gates.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
 import {
   type Action,
   BALANCERS,
   type BalancerName,
   balance,
-  besideOlderReleases,
   type ClusterState,
   canonicalRuleText,
   isEnabled,
-  RULE_GATES,
   type Rules,
   type RuleText,
   textsFrom,
@@ -27,7 +24,7 @@ import {
   rulesFromTexts,
   textsOf,
 } from '../../kv/controller/rules.ts'
-import { LAZY_KEY_SPACE_NAMES, LAZY_KEY_SPACES } from '../../kv/key-spaces.ts'
+import { LAZY_KEY_SPACE_NAMES } from '../../kv/key-spaces.ts'
 import type { MetaResponse, MetaState } from '../../kv/meta/index.ts'
 import type { BALANCER_LIST, BALANCER_RULE } from './schemas.ts'
 
@@ -100,14 +97,13 @@ export class BalancerAdmin {
     )
   }
 
-  /** Returns the rules that can be set. Those of a key space can be set once its feature gate is open. */
+  /** Returns the rules that can be set. */
   #allRules(): RuleInfo[] {
     const { replication, state, rules } = this.#options
-    const keySpaces = LAZY_KEY_SPACE_NAMES.filter((name) => state().isOpen(LAZY_KEY_SPACES[name].gate))
     const inherited = { ...rules(), services: { ...rules().services } }
-    for (const name of keySpaces) inherited.services[name] = {}
-    const defaults = besideOlderReleases(rulesFromTexts(null, []), state())
-    const built = new Map([...textsFrom(inherited, keySpaces), ...textsFrom(defaults, KEY_SPACES)])
+    for (const name of LAZY_KEY_SPACE_NAMES) inherited.services[name] = {}
+    const defaults = rulesFromTexts(null, [])
+    const built = new Map([...textsFrom(inherited, LAZY_KEY_SPACE_NAMES), ...textsFrom(defaults, KEY_SPACES)])
     // A default voter count depends on the other rules in effect.
     for (const keySpace of KEY_SPACES) {
       const services = Object.assign({}, rules().services, { [keySpace]: {} })
@@ -115,7 +111,7 @@ export class BalancerAdmin {
     }
     const configured = new Map(configuredTexts(replication(), textsOf(state())))
     const set = new Map(textsOf(state()))
-    const effective = textsFrom(rules(), [...KEY_SPACES, ...keySpaces])
+    const effective = textsFrom(rules(), [...KEY_SPACES, ...LAZY_KEY_SPACE_NAMES])
     return effective.map(([name, value]): RuleInfo => {
       const source = set.has(name) ? 'set' : configured.has(name) ? 'configuration' : 'default'
       return { name, value, source, otherwise: configured.get(name) ?? built.get(name)! }
@@ -135,8 +131,6 @@ export class BalancerAdmin {
     }
     const value = canonicalRuleText(name, text)
     const { replication, state } = this.#options
-    const gate = RULE_GATES.get(name)
-    if (gate !== undefined && !state().isOpen(gate)) throw gateClosed(gate, `Cannot set rule "${name}" yet`, 'CONFLICT')
     const others = textsOf(state()).filter(([other]) => other !== name)
     const texts: RuleText[] = [...others, [name, value]]
     rulesFromTexts(replication(), texts)

@@ -4,7 +4,7 @@ import type { Clock } from '../../base/time/clock.ts'
 import type { NodeNames } from '../../cluster/node-names.ts'
 import { ANY_KEY, type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { GATE_HOLD } from '../../kv/meta/index.ts'
-import { isOpening } from '../../runtime/settings/prefix-gates.ts'
+import { isOpening } from '../../runtime/migrations/gate-checks.ts'
 import type { GATES } from './schemas.ts'
 
 export type GateList = Static<typeof GATES>

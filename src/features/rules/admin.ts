@@ -219,7 +219,6 @@ export class RuleAdmin {
       )
       // Every process will compile the new list, also after a deletion. Compiling it here charges that cost.
       const { set } = await this.#compileTime.run(tenant, () => this.#build(tenant, rules))
-      if (set.gated !== null) await meta.requireGate('rule-functions', `Cannot store a rule with ${set.gated} yet`)
       const list = rules.length === 0 ? null : listOf(rules)
       if (list !== null) checkQuotas(this.#parts.settings, tenant, stored?.value ?? null, list)
       const revision = await writeList(meta, { section: RULES_SECTION, tenant, expected }, list)

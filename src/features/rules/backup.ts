@@ -1,5 +1,5 @@
 import { BrokerError } from '../../base/errors.ts'
-import { gatedIn, parseRules } from '../../rules/compile.ts'
+import { parseRules } from '../../rules/compile.ts'
 import { sectionStage } from '../backup/stages/section.ts'
 import { checkSize, clusterLimit } from './lists.ts'
 import { LIST_NAME, RULES_SECTION, readableRules } from './records.ts'
@@ -17,15 +17,6 @@ export const RULES_BACKUP = sectionStage({
   label: 'rule lists',
   field: 13,
   code: 11,
-  gate: 'rules',
-  gatesOf: ({ value }) => {
-    try {
-      return gatedIn(readableRules(value)) === null ? [] : ['rule-functions']
-    } catch {
-      // `check` reports the mistake, with the record's name.
-      return []
-    }
-  },
   limits: (state) => [clusterLimit(state, RULES_SECTION)],
   check: (record) => {
     if (record.name !== LIST_NAME) throw new BrokerError('INVALID_ARGUMENT', `its name must be "${LIST_NAME}"`)

@@ -49,11 +49,6 @@ export class ChangeFilter {
     this.#clock = clock
   }
 
-  /** See {@link ChangeMemory.epoch}. */
-  get epoch(): string {
-    return this.#memory.epoch
-  }
-
   /** Whether outputs of an earlier message of this publisher and topic are still held. */
   isHolding(tenant: TenantId, input: Message): boolean {
     return (this.#queues.get(tenant)?.lanes.get(laneOf(input))?.unrouted.size ?? 0) > 0

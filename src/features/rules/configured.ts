@@ -1,7 +1,7 @@
 import { BrokerError, errorMessage } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import { type Gate, whyClosed } from '../../cluster/feature-gates.ts'
+import { NOT_FORMED } from '../../cluster/feature-gates.ts'
 import type { Config } from '../../config/index.ts'
 import { rulesByTenant } from '../../config/schema-rules.ts'
 import type { TenantId } from '../../domain/ids.ts'
@@ -10,7 +10,7 @@ import type { Fields } from '../../kv/files/decide.ts'
 import { FileFollower, type FileTarget, type Liveness } from '../../kv/files/follower.ts'
 import { DIGEST_PREFIX } from '../../kv/files/records.ts'
 import type { Setting, SettingChange } from '../../kv/meta/index.ts'
-import { compileRules, gatedIn } from '../../rules/compile.ts'
+import { compileRules } from '../../rules/compile.ts'
 import type { RuleDefinition, RuleHost } from '../../rules/contract.ts'
 import { readDefinitions } from '../../rules/definition.ts'
 import type { FeatureConfiguration, PendingDefinition } from '../descriptor.ts'
@@ -50,8 +50,6 @@ export class ConfiguredRules implements FeatureConfiguration {
   readonly #follower: FileFollower
   readonly #lists = new WeakMap<Setting, RuleList | null>()
   #files = new Map<TenantId, RuleDefinition[]>()
-  /** For each tenant, what its rules use that needs the gate `rule-functions`. */
-  #gated = new Map<TenantId, string | null>()
 
   constructor(parts: ConfiguredParts) {
     const { node, log } = parts
@@ -59,7 +57,7 @@ export class ConfiguredRules implements FeatureConfiguration {
     const target: FileTarget = {
       section: CONFIGURED_SECTION,
       noun: 'list of rules',
-      blocked: () => this.#heldBack([]),
+      blocked: () => this.#heldBack(),
       inForce: (key) => this.#stored(key) && fieldsOf(digestOf(this.#stored(key)!.rules)),
       fileOf: (key, id) => (id in this.#declared(key) ? fieldsOf(this.#declared(key)[id]!) : undefined),
       isStored: (key) => (this.#declared(key)[node] ?? NONE) === digestOf(this.#own(key)),
@@ -76,7 +74,6 @@ export class ConfiguredRules implements FeatureConfiguration {
   apply(config: Config): void {
     this.#files = definitionsOf(config)
     const files = [...this.#files]
-    this.#gated = new Map(files.map(([tenant, rules]) => [tenant, gatedIn(rules)]))
     this.#follower.replace(new Map(files.map(([tenant, rules]) => [keyOf(tenant), fieldsOf(digestOf(rules))])))
     this.#follower.start()
   }
@@ -96,9 +93,14 @@ export class ConfiguredRules implements FeatureConfiguration {
     return [...this.#files].flatMap(([tenant, rules]) => {
       const key = keyOf(tenant)
       if (this.#follower.unstored(key) === null || this.#follower.overruled(key).length > 0) return []
-      const gates: Gate[] = this.#gated.get(tenant) ? ['rules', 'rule-functions'] : ['rules']
       return changedRules(rules, this.#stored(key)?.rules ?? []).map(({ name, filter }) => {
-        return { subject: `rule "${name}"`, tenant, filters: [filter], gates, problem: this.#follower.refusalOf(key) }
+        return {
+          subject: `rule "${name}"`,
+          tenant,
+          filters: [filter],
+          gates: [],
+          problem: this.#follower.refusalOf(key),
+        }
       })
     })
   }
@@ -130,13 +132,9 @@ export class ConfiguredRules implements FeatureConfiguration {
     this.#follower.stop()
   }
 
-  /** Returns why a feature gate keeps all rules, or those of one of these tenants, from being stored, or null. */
-  #heldBack(tenants: readonly TenantId[] = [...this.#files.keys()]): string | null {
-    const { state } = this.#parts.meta
-    if (!state.isOpen('rules')) return whyClosed('rules')
-    const tenant = tenants.find((each) => this.#gated.get(each))
-    if (tenant === undefined || state.isOpen('rule-functions')) return null
-    return `tenant "${tenant}" uses ${this.#gated.get(tenant)}, and ${whyClosed('rule-functions')}`
+  /** Returns why no rules can be stored yet, or null. */
+  #heldBack(): string | null {
+    return this.#parts.meta.state.isFormed ? null : NOT_FORMED
   }
 
   /** Returns a warning for each tenant whose running rules come from another node's file. */
@@ -171,7 +169,7 @@ export class ConfiguredRules implements FeatureConfiguration {
   async #store(key: string, value: Fields, changes: readonly SettingChange[]): Promise<boolean> {
     const { meta, log } = this.#parts
     const [tenant, own, stored] = [tenantOf(key) as TenantId, this.#own(key), this.#stored(key) ?? listOf([])]
-    const heldBack = this.#heldBack([tenant])
+    const heldBack = this.#heldBack()
     if (heldBack !== null) throw new BrokerError('UNAVAILABLE', heldBack)
     const list = fieldsOf(digestOf(stored.rules)).rules === value.rules ? stored : listOf(own)
     const declaredBy = this.#declaredWith(key, own)

@@ -13,7 +13,6 @@ import { ChangeFilter } from './change-filter.ts'
 import { ConfiguredRules } from './configured.ts'
 import { sizeOf } from './lists.ts'
 import { ChangeMemory } from './memory.ts'
-import { besideOlderReleases } from './older-releases.ts'
 import { CONFIGURED_SECTION, keyOf, RULES_SECTION } from './records.ts'
 import { ruleRoutes } from './routes.ts'
 import { RULES_SERVICE, rulesServer } from './rpc-service.ts'
@@ -46,10 +45,11 @@ export const rulesFeature = {
       log,
       hostOf,
     })
-    const access = besideOlderReleases(ranges, meta, (tenant, key, step) =>
-      retain.lastValues.step(tenant, key, step, settings.of(tenant).changedTopicsMax),
-    )
-    const memory = new ChangeMemory({ clock, random, ...access })
+    const memory = new ChangeMemory({
+      clock,
+      random,
+      step: (tenant, key, step) => retain.lastValues.step(tenant, key, step, settings.of(tenant).changedTopicsMax),
+    })
     const changes = new ChangeFilter(memory, clock)
     return {
       parts: {

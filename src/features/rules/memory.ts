@@ -15,9 +15,7 @@ export type Settlement = Extract<LastValueStep, { op: 'settle' }>
 export interface MemoryParts {
   clock: Clock
   random: Random
-  /** Resolves with null while the cluster has no memory yet. */
-  step(tenant: TenantId, key: string, step: LastValueStep): Promise<LastValueResult | null>
-  epoch(): string
+  step(tenant: TenantId, key: string, step: LastValueStep): Promise<LastValueResult>
 }
 
 /** Returns the step that erases a record, unless it has this value. */
@@ -37,11 +35,6 @@ export class ChangeMemory {
   constructor(parts: MemoryParts) {
     this.#parts = parts
     this.#retries = new BackgroundTask(parts.clock, () => this.#retry())
-  }
-
-  /** A part of every value, so that no value matches one of another epoch. */
-  get epoch(): string {
-    return this.#parts.epoch()
   }
 
   newId(): string {

@@ -16,7 +16,7 @@ const TEST_BYTES_MAX = 1024 * 1024
 
 export function ruleRoutes(admin: RuleAdmin, deadLetters: DeadLetterAdmin, republish: Republisher) {
   const tag = 'rules'
-  const requires = { gate: 'rules', problem: 'Cannot store rules yet' } as const
+  const requires = { problem: 'Cannot store rules yet' }
   return [
     route('GET /rules', {
       role: 'read',

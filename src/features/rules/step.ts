@@ -21,6 +21,9 @@ import type { ChangeFilter } from './change-filter.ts'
 import { type DeadLetterStore, describeFailure, outputName, pendingDeadLetter } from './dead-letters.ts'
 import type { Candidate } from './held-message.ts'
 
+/** A part of every stored value. Release 0.4.0 left the records of input topics outdated, and its values lack this text. */
+const VALUE_EPOCH = '+inputs'
+
 const NO_OUTPUTS: readonly Output[] = []
 /** The traits of an output. One without a trait has not reached all receivers of one that has it. */
 const RELIABLE = 1
@@ -134,7 +137,7 @@ export class RulesStep implements RulesRow {
     // After a change of the rules, outputs without `changed` must not overtake those that are still held.
     if (result.comparisons.length === 0 && !this.#changes.isHolding(tenant, input))
       return { message, outputs, refusal: null, hold: null, deadLetter }
-    const candidates = candidatesOf(tenant, rules, result, outputs, this.#changes.epoch)
+    const candidates = candidatesOf(tenant, rules, result, outputs)
     return { message, outputs, refusal: null, hold: this.#holder(tenant, candidates), deadLetter }
   }
 
@@ -236,7 +239,6 @@ function candidatesOf(
   rules: RunningRules,
   result: RuleResult,
   allowed: readonly Output[],
-  epoch: string,
 ): Candidate[] {
   return result.comparisons.map(({ ruleIndex, names, family, value, everyMs }) => {
     const rule = rules.set.definitions[ruleIndex]!.name
@@ -248,7 +250,7 @@ function candidatesOf(
       rule,
       keys: names.map((name) => digest(tenant, name)),
       family: family && digest(tenant, family),
-      value: value === null || !hasAll ? NO_VALUE : digest(rules.version + epoch, value),
+      value: value === null || !hasAll ? NO_VALUE : digest(rules.version + VALUE_EPOCH, value),
       traits: (first?.qos ? RELIABLE : 0) | (first?.retain ? RETAINED : 0),
       everyMs,
       hasOutputs: own.length > 0,

@@ -13,7 +13,7 @@ export function limitRoutes(admin: LimitsAdmin) {
     }),
     route('PUT /limits', {
       role: 'admin',
-      requires: { gate: 'tenant-lifecycle', problem: "Cannot change the cluster's limits yet" },
+      requires: { problem: "Cannot change the cluster's limits yet" },
       tag: 'settings',
       summary: "Change some of the cluster's limits atomically.",
       body: LIMITS_CHANGE,

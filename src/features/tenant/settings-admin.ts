@@ -9,7 +9,7 @@ import { ANY_KEY, type CountLimit, type MetaSettings, setWithinLimits } from '..
 import type { MetaState, Setting } from '../../kv/meta/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import type { StoredValue } from '../../rpc/generated/node.ts'
-import { ordinaryPrefixes } from '../../runtime/settings/prefix-gates.ts'
+import { ordinaryPrefixes } from '../../runtime/migrations/gate-checks.ts'
 import { decodeSettings, encodeSettings, recordOf, TENANT_SECTION } from '../../runtime/settings/tenant-records.ts'
 import {
   GROUP_FALLBACKS,
@@ -31,7 +31,7 @@ export interface SettingsAdminOptions {
   meta: MetaRanges
   /** Returns this node's copy of the cluster metadata, which may lag behind the leader's. */
   state(): MetaState
-  gates: Pick<MetaSettings, 'requireGate' | 'until'>
+  gates: Pick<MetaSettings, 'requireFormed' | 'requireGate' | 'until'>
   settings: Pick<SettingsSource, 'layers' | 'resolve'>
   /** This node's own limits, which cap the tenant settings. Other nodes may be configured differently. */
   limits: NodeLimits
@@ -74,8 +74,6 @@ export interface SettingsChange {
  * of its capacity. The rest is needed for other data, such as the rules for balancing ranges.
  */
 const LIMITS = { countMax: 200_000, bytesMax: 128 * 2 ** 20 }
-/** These apply until the gate `tenant-lifecycle` is open. */
-const EARLIER_LIMITS = { countMax: 50_000, bytesMax: 8 * 2 ** 20 }
 /** Maximum compare-and-set attempts when a tenant's settings are changed concurrently. */
 const TRIES_MAX = 5
 
@@ -98,6 +96,7 @@ export class SettingsAdmin {
    */
   async change(tenant: TenantId | null, { settings, version, by }: SettingsChange): Promise<SettingList> {
     const { set, unset } = parseChanges(settings)
+    await this.#options.gates.requireFormed('Cannot change settings yet')
     // Unsetting needs no gate, so that a value which an earlier release stored too soon can be removed.
     for (const name of Object.keys(set) as SettingName[]) {
       const gate = gateOfSetting(name, set[name])
@@ -139,8 +138,7 @@ export class SettingsAdmin {
       return current === null ? { version: 0 } : { conflict: current }
     }
     const change = { ...recordOf(tenant), value, expected: versionOf(record) }
-    const state = this.#options.state()
-    const response = await setWithinLimits(this.#options.meta, state, [change], limitsOf(tenant, state))
+    const response = await setWithinLimits(this.#options.meta, [change], limitsOf(tenant))
     if (response.type === 'done') {
       // The caller's next request to this node must find the new values in force.
       await this.#options.gates.until(() => this.#options.state().revision >= response.revision)
@@ -209,7 +207,7 @@ function listOf(
   warnings.push(...presencePatternWarnings(values.presenceClientIds).map((text) => `presenceClientIds: ${text}`))
   for (const name of ordinaryPrefixes(state())) {
     const isSet = settings.some((each) => each.name === name && each.value && each.source !== 'default')
-    if (isSet) warnings.push(`${name}: has no effect until the feature gate "${gateOfSetting(name)}" is open`)
+    if (isSet) warnings.push(`${name}: has no effect until the upgrade has finished`)
   }
   const set = { ...(tenant === null ? layers['set-for-all'] : layers.set) }
   for (const [name, { waitsFor, message }] of Object.values(files).flatMap((each) => [...(each ?? [])]))
@@ -217,9 +215,9 @@ function listOf(
   return { tenant, version, settings, warnings }
 }
 
-function limitsOf(tenant: TenantId | null, state: MetaState): CountLimit[] {
+function limitsOf(tenant: TenantId | null): CountLimit[] {
   if (tenant === null) return []
-  const { countMax, bytesMax } = state.isOpen('tenant-lifecycle') ? LIMITS : EARLIER_LIMITS
+  const { countMax, bytesMax } = LIMITS
   const text = `Cannot store more settings for tenant "${tenant}": the limit is reached (${countMax} tenants or ${bytesMax} bytes)`
   const refusal = `${text}; move common values to the defaults for all tenants, or use a settings plugin`
   return [{ section: TENANT_SECTION, prefix: '', countMax, bytesMax, refusal }]

@@ -4,7 +4,7 @@ import { REASON, STATE } from './schemas.ts'
 import type { StateAdmin } from './state-admin.ts'
 
 export function tenantStateRoutes(admin: StateAdmin) {
-  const requires = { gate: 'tenant-lifecycle', problem: 'Cannot suspend or resume a tenant yet' } as const
+  const requires = { problem: 'Cannot suspend or resume a tenant yet' }
   return [
     route('GET /tenants/{tenant}/state', {
       role: 'read',

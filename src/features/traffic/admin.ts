@@ -78,7 +78,7 @@ export class TrafficRulesAdmin {
     // A traffic rule (which directs tenants to particular nodes) is always replaced as a whole, so the write needs no
     // compare-and-set.
     const change = { section: TRAFFIC_SECTION, name: prefix, value, expected: null }
-    const response = await setWithinLimits(this.#options.meta, this.#options.state(), [change], [LIMIT])
+    const response = await setWithinLimits(this.#options.meta, [change], [LIMIT])
     if (response.type === 'done') return
     const code = response.reason === 'full' ? 'QUOTA_EXCEEDED' : 'UNAVAILABLE'
     throw new BrokerError(code, `Cannot change the traffic rule for "${prefix}": ${response.detail}`)

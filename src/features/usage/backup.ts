@@ -54,7 +54,6 @@ export const USAGE_BACKUP: BackupStage<Parts> = {
   types: [USAGE],
   export: {
     code: 13,
-    gate: 'tenant-lifecycle',
     read({ parts, scope, position, add, isFull }, feature: Partial<Parts>) {
       if (scope.withUsage === false) return null
       // A salvage has no running feature, and knows no retention.
@@ -74,7 +73,6 @@ export const USAGE_BACKUP: BackupStage<Parts> = {
       return null
     },
   },
-  requiredGates: (records) => (ofType(records, 'usage').length > 0 ? ['tenant-lifecycle'] : []),
   restore: restoreUsage,
 }
 

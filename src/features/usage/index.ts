@@ -40,7 +40,6 @@ export const usageFeature = {
       meter: context.meter,
       clock,
       records,
-      isOpen: () => ranges.isOpen('tenant-lifecycle'),
       stored: new StoredBytes(context.rangeBytes, (keySpace) => ranges.led(keySpace)),
       isDeleting: (tenant) => states.of(tenant) === 'deleting',
       pause: () => scheduler.turn('background', ''),

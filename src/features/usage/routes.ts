@@ -12,7 +12,7 @@ const CSV = { description: 'CSV in UTF-8, with a header and all selected rows.' 
 const COMMON = {
   role: 'read',
   tag: 'tenants',
-  requires: { gate: 'tenant-lifecycle', problem: 'Usage is not recorded yet' },
+  requires: { problem: 'Usage is not recorded yet' },
 } as const
 
 interface UsageRequest {

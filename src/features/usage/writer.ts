@@ -35,7 +35,6 @@ export interface WriterParts extends Pick<UsageOptions, 'flushSeconds' | 'spool'
   stored: StoredBytes
   /** Returns the number of processes in the cluster. */
   processes(): number
-  isOpen(): boolean
   isDeleting(tenant: TenantId): boolean
   /** Lets other work run. */
   pause(): Promise<void>
@@ -107,7 +106,7 @@ export class UsageWriter {
     this.#ticks.stop()
     this.#endInterval()
     while (this.#intervals.length > 0) this.#collectStep()
-    if (!this.#hasCounts() || !this.#parts.isOpen()) return
+    if (!this.#hasCounts() || !this.#parts.records.writable) return
     this.#beginRound([])
     try {
       this.#parts.spool?.write(JSON.stringify(this.#rounds))
@@ -188,9 +187,9 @@ export class UsageWriter {
 
   /** Never rejects. What it cannot store stays for the next call. */
   async #flush(): Promise<void> {
-    const { records, stored, pause, spool, isOpen, expire, log } = this.#parts
+    const { records, stored, pause, spool, expire, log } = this.#parts
     try {
-      if (this.#ticks.isStopped || !records.loaded || !isOpen()) return
+      if (this.#ticks.isStopped || !records.loaded || !records.writable) return
       await this.#writeRounds()
       if (this.#hasSpool) spool?.remove()
       this.#hasSpool = false

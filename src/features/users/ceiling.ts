@@ -4,11 +4,8 @@ import { BrokerError } from '../../base/errors.ts'
 import type { TenantSettings } from '../../tenant/settings.ts'
 import { CAPPED_LIMITS, capLimit, type UserLimits } from '../../tenant/user-limits.ts'
 
-export interface Ceiling {
-  settings: TenantSettings
-  /** Whether a record can store which limits are capped (feature gate `capped-limits`). */
-  isStorable: boolean
-}
+/** The settings of the tenant whose token makes a change. */
+export type Ceiling = TenantSettings
 
 /**
  * Returns what to store for new limits. A value that a tenant's token sets is marked as capped, so that it also obeys a
@@ -27,8 +24,8 @@ export function withinCeiling(
     if (value === undefined) return false
     if (value === stored?.limits?.[name]) return stored.cappedLimits?.includes(name)
     if (ceiling === undefined) return false
-    const allowed = ceiling.settings[name]
-    if (capLimit(value, allowed) === value) return ceiling.isStorable
+    const allowed = ceiling[name]
+    if (capLimit(value, allowed) === value) return true
     throw new BrokerError(
       'NOT_AUTHORIZED',
       `Cannot give ${subject} the limit ${name}=${value === 0 ? '0 (unlimited)' : value}: the tenant's setting is ${allowed}, and only a cluster-wide token may exceed it`,

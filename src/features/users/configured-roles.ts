@@ -3,7 +3,7 @@
  * write, so the value in force is a digest in the file record. Each node whose file has that digest makes the role match.
  */
 import { decodeRole, type Role } from '../../auth/builtin/records.ts'
-import { whyClosed } from '../../cluster/feature-gates.ts'
+import { NOT_FORMED } from '../../cluster/feature-gates.ts'
 import type { Config } from '../../config/index.ts'
 import { configuredRole } from '../../config/schema-roles.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
@@ -56,7 +56,7 @@ export class ConfiguredRoles implements FeatureConfiguration {
       target: {
         section: DECLARED_ROLES_SECTION,
         noun: 'role',
-        blocked: () => (meta.state.isOpen('stored-settings') ? null : whyClosed('stored-settings')),
+        blocked: () => (meta.state.isFormed ? null : NOT_FORMED),
         inForce: (key) => this.#inForce(key),
         isStored: (key) => this.#unapplied(key) === null,
         isDeleting: (key) => isDeleting(meta.state, self, nameOf(key).tenant),

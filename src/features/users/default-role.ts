@@ -13,7 +13,7 @@ import { DEFAULT_TENANT } from '../../domain/ids.ts'
 import type { RecordStore } from '../../kv/client/record-store.ts'
 import { isKeptClosed, type MetaObserver, type MetaState } from '../../kv/meta/index.ts'
 import type { RecordKey, RecordPosition, RecordReader, RecordTable, StoredRecord } from '../../kv/records/index.ts'
-import { isCheckPending } from '../../runtime/settings/prefix-gates.ts'
+import { isCheckPending } from '../../runtime/migrations/gate-checks.ts'
 import { tenantsWithSettings } from '../../runtime/settings/tenant-fields.ts'
 
 export const DEFAULT_ROLE_GATE = 'default-role'

@@ -94,7 +94,7 @@ export class RoleAdmin {
       throw new BrokerError('INVALID_ARGUMENT', 'A role needs "rules", "limits" or both')
     }
     encodeRole({ rules: [], ...change }) // Invalid input is reported even without a quorum.
-    if (change.rules === undefined || hasLimits(change)) await this.#requireLimitsGate?.([change])
+    if (hasLimits(change)) await this.#requireLimitsGate?.([change])
     const contended = () => new BrokerError('CONFLICT', `The role "${name}" is being changed by other requests: retry`)
     return compareAndSet(ATTEMPTS_MAX, contended, async () => {
       await this.#records.sync()

@@ -40,8 +40,6 @@ export interface UserDependencies {
   ): string[]
   /** Whether a node's configuration file defines the role. */
   isDeclared(role: { tenant: string; name: string }): boolean
-  /** Whether the feature gate `capped-limits` is open. */
-  storesCappedLimits(): boolean
 }
 
 const UPLOAD_BYTES_MAX = 4 * 1024 * 1024
@@ -353,8 +351,8 @@ function pageOf({ prefix, after, limit = PAGE_DEFAULT }: QueryOf<typeof schemas.
   return { prefix, after, limit }
 }
 
-function ceilingOf({ settings, storesCappedLimits }: UserDependencies, { tenant }: ApiCaller): Ceiling | undefined {
-  return tenant === null ? undefined : { settings: settings.of(tenant), isStorable: storesCappedLimits() }
+function ceilingOf({ settings }: UserDependencies, { tenant }: ApiCaller): Ceiling | undefined {
+  return tenant === null ? undefined : settings.of(tenant)
 }
 
 function changeOf(

@@ -2,7 +2,6 @@ import type { Static } from '@sinclair/typebox'
 import { encodeUser, USER_LIMITS } from '../../auth/builtin/records.ts'
 import { BrokerError } from '../../base/errors.ts'
 import { parseOption } from '../../base/options/option-value.ts'
-import type { Gate } from '../../cluster/feature-gates.ts'
 import { DEFAULT_TENANT } from '../../domain/ids.ts'
 import { gateOfSetting } from '../../tenant/index.ts'
 import { USER_LIMIT_OPTIONS } from '../../tenant/user-limits.ts'
@@ -35,17 +34,8 @@ export function validateUserInput(input: UserInput): void {
   }
 }
 
-/** Fails unless the feature gates allow storing limits, and each limit of these users or roles. */
-export type LimitsGate = (inputs?: readonly Pick<UserInput, 'limits'>[]) => Promise<void>
-
-/** Returns the feature gates that must be open before these users or roles are stored with limits. */
-export function gatesOfLimits(inputs: readonly Pick<UserInput, 'limits'>[]): Gate[] {
-  const gates: Gate[] = ['queue-limits']
-  if (inputs.some(({ limits }) => (limits?.sendWindow ?? null) !== null)) gates.push('send-window')
-  if (inputs.some(hasNetworks)) gates.push('user-networks')
-  if (inputs.some(({ limits }) => newerQueueLimits(limits).length > 0)) gates.push('unlimited-queues')
-  return gates
-}
+/** Fails unless the feature gates allow storing each limit of these users or roles. */
+export type LimitsGate = (inputs: readonly Pick<UserInput, 'limits'>[]) => Promise<void>
 
 /** Returns the names of the limits whose value needs the feature gate `unlimited-queues`. Invalid values need none. */
 export function newerQueueLimits(limits: UserInput['limits']): string[] {

@@ -11,7 +11,7 @@ import { RoleAdmin } from './role-admin.ts'
 import { type UserDependencies, userRoutes } from './routes.ts'
 import { Tokens } from './tokens.ts'
 import { UserAdmin } from './user-admin.ts'
-import { gatesOfLimits, type LimitsGate } from './user-input.ts'
+import { type LimitsGate, newerQueueLimits } from './user-input.ts'
 
 /** Returns the routes for users, roles and tokens, and makes the gRPC services accept stored tokens. */
 export function wireUsers(parts: ServingParts) {
@@ -34,7 +34,6 @@ export function wireUsers(parts: ServingParts) {
       const { notes, effects } = topicPath({ topics, forecast }, tenant as TenantId, topic)
       return [...banned, ...notes.map((note) => `${note}.`), ...effects.map(describeEffect)]
     },
-    storesCappedLimits: () => parts.ranges.meta.state.isOpen('capped-limits'),
   })
 }
 
@@ -79,8 +78,8 @@ export function openConfiguredRoles(parts: NodeParts): ConfiguredRoles {
 }
 
 function limitsGateOf({ ranges }: Pick<NodeParts, 'ranges'>): LimitsGate {
-  return async (inputs = []) => {
-    for (const gate of gatesOfLimits(inputs))
-      await ranges.metaSettings.requireGate(gate, 'Cannot set these limits of a user or role yet')
+  return async (inputs) => {
+    if (inputs.some(({ limits }) => newerQueueLimits(limits).length > 0))
+      await ranges.metaSettings.requireGate('unlimited-queues', 'Cannot set these limits of a user or role yet')
   }
 }

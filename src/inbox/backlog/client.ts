@@ -6,7 +6,7 @@ import { compareBytes } from '../../kv/engine/bytes.ts'
 import type { InboxKey } from '../contract.ts'
 import { readPartitions, wholeQueue } from '../partitions/reports.ts'
 import type { InboxRanges } from '../ranges.ts'
-import { downgrade, type OpenGates } from '../store/older-releases.ts'
+import type { OpenGates } from '../store/older-releases.ts'
 import { groupInbox, inboxStart, pageBounds } from '../store/schema.ts'
 import { hasProblem, worstFirst } from './problems.ts'
 import {
@@ -44,7 +44,6 @@ export class QueueClient {
     tenant: TenantId,
     selection: QueueSelection,
   ): Promise<{ queues: WholeQueue[]; more: boolean; indexing: boolean }> {
-    this.#checkGate()
     const { start, end } = pageBounds(tenant, '', null)
     const pages: BacklogResult[] = []
     for (let from: Uint8Array | null = start; from !== null && compareBytes(from, end) < 0; from = pages.at(-1)!.end) {
@@ -70,7 +69,6 @@ export class QueueClient {
   async problems(
     only: TenantId | null,
   ): Promise<{ queues: TenantQueue[]; largest: TenantQueue[]; more: boolean; incomplete: boolean }> {
-    if (!this.#gates.isOpen('queue-upkeep')) return { queues: [], largest: [], more: false, incomplete: true }
     const ranges: Pick<InboxRanges, 'query'> = {
       query: (key, query) => this.#ranges.query(key, query, { deadlineMs: PROBLEMS_DEADLINE_MS }),
     }
@@ -101,7 +99,6 @@ export class QueueClient {
   }
 
   async report({ tenant, inbox }: InboxKey): Promise<WholeQueue | null> {
-    this.#checkGate()
     const partitions = await readPartitions(this.#ranges, inboxStart(tenant, inbox))
     return partitions.length === 0 ? null : wholeQueue(partitions)
   }
@@ -115,14 +112,12 @@ export class QueueClient {
     sequence: number | null,
     upTo?: number,
   ): Promise<number> {
-    this.#checkGate()
     const key = inboxStart(queue.tenant, queue.inbox)
     const isBounded = upTo !== undefined && this.#gates.isOpen('bounded-purge')
     if (!isBounded && upTo !== undefined && upTo !== queue.appended)
       throw gateClosed('bounded-purge', 'More messages have arrived, and a purge cannot keep them yet', 'CONFLICT')
     const reset = sequence === null && { extension: { resetsRestore: true, ...(isBounded && { purgeUpTo: upTo }) } }
     const command = { type: 'discard', key, incarnation: queue.incarnation, sequence, ...reset } as const
-    downgrade(command, this.#gates)
     let messages = 0
     for (let steps = 0; isBounded || steps < PURGE_STEPS_MAX; steps++) {
       const response = await this.#ranges.mutate(key, command, { independent: true })
@@ -143,10 +138,6 @@ export class QueueClient {
     const root = inboxStart(tenant, groupInbox({ tenant, ...parseSharedFilter(report.name)! }))
     const partitions = await readPartitions(ranges, root)
     return partitions.length === 0 ? null : wholeQueue(partitions)
-  }
-
-  #checkGate(): void {
-    if (!this.#gates.isOpen('queue-admin')) throw gateClosed('queue-admin', 'Cannot manage queues yet', 'CONFLICT')
   }
 }
 

@@ -39,7 +39,7 @@ interface Parts {
  * Proposes `drop-expired` for the queues in the ranges that this node leads, so that expired messages take no disk space
  * or quota, even if their queue has no limit and gets no further message. No timer runs while no message expires.
  *
- * A queue tracks expiry times only with the feature gate `queue-upkeep`, which is also the gate of that command.
+ * A queue from before 0.5.0 tracks expiry times only from its next insert.
  */
 export class ExpirySweeper {
   readonly #parts: Parts

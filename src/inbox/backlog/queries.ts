@@ -27,7 +27,7 @@ const RESCAN_MS = 60_000
 
 type Replicas = Pick<InboxObserver, 'backlogs' | 'isScanning' | 'replicas'>
 
-/** Adds the queries that are answered from the backlog index (feature gate `queue-admin`). */
+/** Adds the queries that are answered from the backlog index (since 0.4.0). */
 export function withBacklogQueries(
   coprocessor: InboxCoprocessor,
   replicas: Replicas,

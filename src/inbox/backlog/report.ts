@@ -133,7 +133,7 @@ function groupMembers({ members }: SharedGroupRecord): QueueMember[] {
   return members.flatMap((member) => {
     const connection = member.silentConnection ?? member.connection
     const persistent = !isTransientMember(member)
-    // Before the feature gate `job-rules`, the client id of a silent clean member was not stored.
+    // Before 0.6.0, the client id of a silent clean member was not stored.
     if (connection === '' && !persistent) return []
     return {
       client: persistent ? member.inbox : transientClientOf(connection),

@@ -22,7 +22,7 @@ export interface ExportedInbox extends InboxKey, Pick<InboxPart, 'start' | 'subs
   entries: { entry: FeedEntry; member: string }[]
 }
 
-/** Reads stored sessions and queues in bulk. Use it only while the feature gate `backup` is open. */
+/** Reads stored sessions and queues in bulk. */
 export class InboxExporter {
   readonly #ranges: Pick<InboxRanges, 'query'>
 

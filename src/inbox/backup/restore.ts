@@ -17,8 +17,7 @@ type AddRoutes = (incarnation: number, subscriptions: readonly InboxSubscription
 const PREVIEW_KEYS_MAX = 500
 
 /**
- * Restores sessions and queues from a backup. Use it only once all nodes support backups, which the feature gate
- * `backup` indicates.
+ * Restores sessions and queues from a backup.
  */
 export class InboxRestorer {
   readonly #ranges: InboxRanges
@@ -50,8 +49,7 @@ export class InboxRestorer {
   }
 
   /**
-   * Restores one part of a group's or connector's queue, without the messages that the queue still has. It needs the
-   * feature gate `queue-admin`.
+   * Restores one part of a group's or connector's queue, without the messages that the queue still has. Since 0.4.0.
    * @returns the outcome, and the number of messages that were left out
    */
   async merge(key: InboxKey, part: RestorePart): Promise<{ outcome: RestoreOutcome; present: number }> {

@@ -208,7 +208,7 @@ export class SessionFeed extends FeedDriver<SessionEffect, SessionMachine> {
       .query(key, { type: 'entries', key, incarnation: this.owner.incarnation, ...page })
       .then(
         (response) => {
-          this.machine.pageRead(response, this.scheduler.nowMs())
+          this.machine.pageRead(response)
           this.flush()
         },
         (error: unknown) => this.retryLater(error, () => this.machine.retryPage()),

@@ -27,17 +27,12 @@ export interface ObservedHolders {
  * and then `swept`, in place of the `sweep` commands that read every stored session.
  *
  * Only the leader calls `due`, to decide what to propose, so the replicas remain deterministic.
- * @param isEnabled whether the feature gate `indexed-sweep` is open
  */
-export function withIndexedSweep(
-  coprocessor: InboxCoprocessor,
-  observed: ObservedHolders,
-  isEnabled: () => boolean,
-): InboxCoprocessor {
+export function withIndexedSweep(coprocessor: InboxCoprocessor, observed: ObservedHolders): InboxCoprocessor {
   const due: InboxCoprocessor['due'] = (reader, nowMs, limit, boundary) => {
     const commands = coprocessor.due(reader, nowMs, limit, boundary)
     const has = (wanted: Command['type']) => commands.some(({ type }) => type === wanted)
-    if (!isEnabled() || !(has('sweep') || has('index'))) return commands
+    if (!(has('sweep') || has('index'))) return commands
     const nodes = readNodes(reader, boundary.start)
     const sweeping = nodes.filter(({ record }) => record.swept !== null)
     const indexed = [

@@ -1,6 +1,5 @@
 import { setBounded } from '../../base/collections/bounded-map.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import type { Gate } from '../../cluster/feature-gates.ts'
 import { rangeStarts } from '../backlog/client.ts'
 import type { InboxHead } from '../contract.ts'
 import type { InboxRanges } from '../ranges.ts'
@@ -16,22 +15,15 @@ const ADDRESS_MS = 60_000
 export class FillingQueues {
   readonly #ranges: Pick<InboxRanges, 'locate' | 'query'>
   readonly #clock: Pick<Clock, 'monotonic'>
-  readonly #isOpen: (gate: Gate) => boolean
   readonly #addresses = new Map<string, { address: string | null; untilMs: number }>()
 
-  constructor(
-    ranges: Pick<InboxRanges, 'locate' | 'query'>,
-    clock: Pick<Clock, 'monotonic'>,
-    isOpen: (gate: Gate) => boolean,
-  ) {
+  constructor(ranges: Pick<InboxRanges, 'locate' | 'query'>, clock: Pick<Clock, 'monotonic'>) {
     this.#ranges = ranges
     this.#clock = clock
-    this.#isOpen = isOpen
   }
 
   /** Leaves out the ranges that do not respond. Rejects if none does, or if this node does not know the ranges yet. */
   async consumers(): Promise<FillingConsumer[]> {
-    if (!this.#isOpen('filling-queues')) return []
     const starts = rangeStarts(this.#ranges, null)
     const queries = starts.map((key) => this.#ranges.query(key, { type: 'filling' }, QUERY_OPTIONS))
     await Promise.any(queries)

@@ -18,7 +18,7 @@ export interface FillingConsumer extends InboxKey, Omit<Ranked, 'tenant'> {
   address: string | null
 }
 
-/** The response to the query `filling` (feature gate `filling-queues`). */
+/** The response to the query `filling` (since 0.4.0). */
 export interface FillingResult {
   type: 'filling'
   consumers: FillingConsumer[]

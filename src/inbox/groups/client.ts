@@ -19,7 +19,7 @@ export function groupCalls(
 ): GroupCalls & { declared: DeclaredQueues } {
   const { ranges, random, observer } = parts
   return {
-    declared: new DeclaredQueues(ranges, parts, (name) => {
+    declared: new DeclaredQueues(ranges, (name) => {
       for (const feed of [...(observer.groups.get(name) ?? [])]) feed.membership.renew?.()
     }),
 

@@ -7,7 +7,6 @@ import type { DeclaredGroups, GroupKey, InboxLimits } from '../contract.ts'
 import { throughPartitions } from '../partitions/tree.ts'
 import { type InboxRanges, propose } from '../ranges.ts'
 import type { CommandExtension } from '../store/extensions.ts'
-import { downgrade, type OpenGates } from '../store/older-releases.ts'
 import { groupInbox, inboxStart, nameOf } from '../store/schema.ts'
 import type { DeclareCommand, DeclareResponse, UndeclaredResponse } from './store/types.ts'
 
@@ -16,15 +15,13 @@ export class DeclaredQueues implements DeclaredGroups {
   /** Called every five minutes for a group with jobs that its members have declined. Declaring it offers them again. */
   onUnclaimed: (group: GroupKey) => Promise<void> = async () => {}
   readonly #ranges: Pick<InboxRanges, 'mutate'>
-  readonly #gates: OpenGates
   readonly #changed: (queue: string) => void
   /** By tenant and group name. */
   readonly #known = new Map<TenantId, Map<string, { filter: string; settings: GroupSettings }>>()
 
   /** @param changed called with the name of a queue after its settings have changed */
-  constructor(ranges: Pick<InboxRanges, 'mutate'>, gates: OpenGates, changed: (queue: string) => void) {
+  constructor(ranges: Pick<InboxRanges, 'mutate'>, changed: (queue: string) => void) {
     this.#ranges = ranges
-    this.#gates = gates
     this.#changed = changed
   }
 
@@ -52,7 +49,6 @@ export class DeclaredQueues implements DeclaredGroups {
   async declare(group: GroupKey, settings: GroupSettings, version: number): Promise<DeclareResponse> {
     const partitions = await throughPartitions(rootOf(group), (key) => {
       const command = { ...declareCommand(key, settings, version), extension: extensionOf(settings) }
-      downgrade(command, this.#gates)
       return propose(this.#ranges, command)
     })
     const responses = partitions.map(({ result }) => result)

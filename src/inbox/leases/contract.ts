@@ -16,11 +16,6 @@ export interface LeasePorts {
    */
   lonely(): boolean
   /**
-   * Whether the feature gate `fast-takeover` is enabled. It lets a clean-session client of a crashed node reconnect
-   * elsewhere without waiting for that node's lease to expire.
-   */
-  fastTakeover(): boolean
-  /**
    * Whether a new connection to the given node's RPC port is refused, which shows that its process is not running. Only
    * an attempt started after this call counts.
    */

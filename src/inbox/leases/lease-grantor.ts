@@ -22,11 +22,6 @@ export interface InboxLeaseGrantorOptions {
    * incarnations of that node are kept.
    */
   nodeGone: (node: string, incarnation: number) => Promise<void>
-  /**
-   * Whether the feature gate `fast-takeover` is open. It allows an unresponsive node's lease to be revoked early when a
-   * client is waiting to take over a session from that node.
-   */
-  fastTakeover: () => boolean
 }
 
 interface Leadership {
@@ -204,7 +199,6 @@ export class InboxLeaseGrantor {
    * may be revoked early, so that the client need not wait for it to expire.
    */
   contended(range: string, { node, incarnation }: ContendedEffect): void {
-    if (!this.#options.fastTakeover()) return
     const replica = this.#replicas.get(range)
     if (replica === undefined) return
     this.#wake(replica)
@@ -238,7 +232,7 @@ export class InboxLeaseGrantor {
     if (!watched.group.quiescent) return
     if (led !== null) {
       const isBusy = !led.ready || led.proposed.size + led.owed.size > 0 || led.takeovers.isPending
-      if (isBusy || !watched.heartbeats.isEnabled || watched.range.merge.frozen !== null) return
+      if (isBusy || watched.range.merge.frozen !== null) return
       if (led.machine.toFence(nowMs).length > 0) return
       this.#quiesced.add(watched, led, nowMs)
     }
@@ -268,7 +262,6 @@ export class InboxLeaseGrantor {
     if (!group.leads || range.halted !== null) {
       if (replica.led !== null) this.#wake(replica)
       replica.led = null
-      group.keepAwake(false, 'node leases')
       return
     }
     let { led } = replica
@@ -312,7 +305,6 @@ export class InboxLeaseGrantor {
   }
 
   #act({ watched }: Replica, led: Leadership, nowMs: number): void {
-    watched.group.keepAwake(led.machine.held(nowMs), 'node leases')
     const ranges = this.#ranges
     if (ranges === null || watched.range.merge.frozen !== null) return
     const key = watched.range.latest.start ?? FIRST_KEY

@@ -184,8 +184,7 @@ export class InboxLeaseHolder implements LeaseWatch {
    * failed.
    */
   async isDead(node: string): Promise<boolean> {
-    const { ports } = this.#options
-    return ports.fastTakeover() && (await ports.refusesConnections(node))
+    return await this.#options.ports.refusesConnections(node)
   }
 
   /**

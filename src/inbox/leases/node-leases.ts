@@ -3,7 +3,7 @@ import type { InboxRanges } from '../ranges.ts'
 import { InboxLeaseGrantor, type InboxLeaseGrantorOptions } from './lease-grantor.ts'
 import { InboxLeaseHolder, type InboxLeaseHolderOptions } from './lease-holder.ts'
 
-export type NodeLeasesOptions = Omit<InboxLeaseGrantorOptions, 'fastTakeover'> &
+export type NodeLeasesOptions = InboxLeaseGrantorOptions &
   Pick<InboxLeaseHolderOptions, 'node' | 'incarnations' | 'ports' | 'scheduler'>
 
 const TICK_MS = 250
@@ -24,7 +24,7 @@ export class NodeLeases {
       this.leaders.poll()
       return { periodMs: TICK_MS }
     })
-    this.leaders = new InboxLeaseGrantor({ ...options, fastTakeover: () => ports.fastTakeover() })
+    this.leaders = new InboxLeaseGrantor(options)
     this.holder = new InboxLeaseHolder({
       node,
       incarnations,

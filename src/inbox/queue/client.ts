@@ -26,10 +26,9 @@ interface Parts {
 export function queueCalls(
   { ranges, clock, random, log, ceilings = new SpaceCeilings() }: Parts,
   qos0: Qos0Router,
-  acceptsUpkeep: () => boolean,
 ): QueueCalls & { fullQueues: FullQueues } {
   const reviews = new LimitReviews(ranges)
-  const fullQueues = new FullQueues({ ranges, reviews, clock, random, log, ceilings, hasUpkeep: acceptsUpkeep })
+  const fullQueues = new FullQueues({ ranges, reviews, clock, random, log, ceilings })
   const feedback = new InsertFeedback(fullQueues, reviews)
   const writes = new TopicWrites()
   return {
@@ -39,7 +38,7 @@ export function queueCalls(
 
     insert(tenant, given, done) {
       const insert: UpkeptInsert = given.dedup ? { ...given, dedup: { keepsRecent: true, ...given.dedup } } : given
-      const hasUpkeep = insert.isAdmitted === true && acceptsUpkeep()
+      const hasUpkeep = insert.isAdmitted === true
       if (hasUpkeep) insert.limitsAtMs = insert.limits?.changedAtMs(tenant) ?? 0
       const ceiling = ceilings.of(tenant)
       if (ceiling !== undefined) insert.extension = { ceilingBytes: ceiling.bytes }

@@ -27,7 +27,7 @@ export interface QueueCalls {
   readonly fullQueues: QueueBackpressure
   /**
    * Changes the limits of an existing queue, unless another connection has attached to its session since. A group has
-   * the connection ''. It needs {@link acceptsQueueLimits}.
+   * the connection ''.
    */
   setLimits(queue: SessionHandle, limits: InboxLimits): Promise<void>
   /**
@@ -52,7 +52,7 @@ export interface QueueCalls {
 export interface InboxLimits {
   /**
    * For a session: the source of its user's limits, as text that only `auth` reads, and the time up to which the limits
-   * reflect all changes (feature gate `queue-upkeep`).
+   * reflect all changes (since 0.5.0).
    */
   origin?: { source: string; atMs: number }
   /** Maximum number of queued messages. */
@@ -60,8 +60,7 @@ export interface InboxLimits {
   /** Maximum size of the queue in bytes. */
   bytesMax: number
   /**
-   * Which entry is dropped when the queue is full. An entry in flight is never dropped. `refuse` drops none, but acts
-   * like `newest` until the feature gate `queue-limits` opens.
+   * Which entry is dropped when the queue is full. An entry in flight is never dropped. `refuse` drops none.
    */
   dropPolicy: 'oldest' | 'newest' | 'refuse'
   /** If true, QoS 0 messages are queued while the client is offline. By default they are dropped. */
@@ -95,7 +94,7 @@ export interface Insert {
    * called before the completion callback.
    */
   sentTo?: ((node: string) => void) | undefined
-  /** Set if no publisher can receive a refusal. It is ignored without {@link Inbox.acceptsQueueLimits}. */
+  /** Set if no publisher can receive a refusal. */
   allowance?: Allowance | undefined
   /** Called as soon as a target responds `full`, so that the publisher's later messages can be stopped. */
   refused?: ((target: InsertTarget) => void) | undefined
@@ -103,7 +102,7 @@ export interface Insert {
   mayLinger?: boolean | undefined
   /**
    * Set for a message that has passed {@link QueueBackpressure.refusal}, or is exempt from it. A full queue then stores it
-   * in its reserve, because other subscribers have it too (feature gate `queue-upkeep`).
+   * in its reserve, because other subscribers have it too (since 0.5.0).
    */
   isAdmitted?: boolean
   /** Lets the queues of an admitted message follow changed limits. */
@@ -157,7 +156,7 @@ export interface Dedup {
    * publisher.
    */
   floor?: number
-  /** Set by the inbox client once the feature gate `recent-publishers` is open. See `dedup.ts`. */
+  /** Set by the inbox client, and absent in logs before late 0.2.0. See `dedup.ts`. */
   keepsRecent?: true
   /** True if this number has certainly not been routed before. It is not stored. */
   isFirstAttempt?: boolean

@@ -53,8 +53,6 @@ interface Parts {
   random: Random
   log: Logger
   ceilings: Pick<SpaceCeilings, 'of'>
-  /** Whether the feature gate `queue-upkeep` is open. Until then, no publisher waits. */
-  hasUpkeep(): boolean
 }
 
 /**
@@ -99,7 +97,7 @@ export class FullQueues implements QueueBackpressure {
   }
 
   add(key: InboxKey, provider?: LimitsProvider): void {
-    this.report(key, { messages: 0, bytes: 0, removed: 0, mayDrain: this.#parts.hasUpkeep() }, provider)
+    this.report(key, { messages: 0, bytes: 0, removed: 0, mayDrain: true }, provider)
   }
 
   refusal(key: InboxKey, whenFull: WhenFull = 'refuse'): QueueFull | null {
@@ -210,11 +208,6 @@ export class FullQueues implements QueueBackpressure {
   /** Reads one partition, and starts the upkeep that it needs. */
   async #read({ key: name, provider }: WatchedQueue, key: Uint8Array): Promise<BacklogState | null> {
     const { ranges, reviews } = this.#parts
-    if (!this.#parts.hasUpkeep()) {
-      const state = (await ranges.query(key, { type: 'backlog', key })) as BacklogState | null
-      if (state?.refuses) state.space = { messages: 0, bytes: 0, removed: 0, mayDrain: false }
-      return state
-    }
     const ceiling = this.#parts.ceilings.of(name.tenant)
     const query = { type: 'backlog', key, withSpace: true, ...(ceiling && { ceilingBytes: ceiling.bytes }) } as const
     let state = (await ranges.query(key, query)) as BacklogState | null

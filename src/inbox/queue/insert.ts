@@ -38,7 +38,7 @@ export interface InsertLog {
   confirmRefusal?(tenant: TenantId, command: InsertCommand): void
 }
 
-/** An insert with what the feature gate `queue-upkeep` adds to it. */
+/** An insert with what the upkeep of its queues needs. */
 export interface UpkeptInsert extends Insert {
   limitsAtMs?: number
   /** Set while the tenant has a ceiling. */

@@ -32,7 +32,6 @@ import type { PartitionRouter } from '../partitions/router.ts'
 import { type InboxRanges, inboxKey } from '../ranges.ts'
 import type { Identity, RepeatFilter } from '../repeat-filter.ts'
 import type { InboxRef } from '../store/command.ts'
-import { downgradeInsert, type OpenGates } from '../store/older-releases.ts'
 import { GROUP_MARK, isGroupStart, isOrderedGroup, nameOf, ownerNameOf, parseStart } from '../store/schema.ts'
 import type { Response } from '../store/tables.ts'
 import { type InsertLog, type TargetDone, toCommand } from './insert.ts'
@@ -41,7 +40,7 @@ import { Qos0Budget } from './qos0-budget.ts'
 import type { InsertCommand, Location, Receiver } from './store/types.ts'
 import type { PendingWrite } from './topic-writes.ts'
 
-export interface Qos0RouterOptions extends OpenGates {
+export interface Qos0RouterOptions {
   ranges: InboxRanges
   partitions: PartitionRouter
   observer: InboxObserver
@@ -196,7 +195,6 @@ export class Qos0Router implements InsertLog {
 
   #store(command: InsertCommand, done: Done<Response>, options?: MutateOptions, tag = 0): void {
     const { ranges, partitions } = this.#options
-    downgradeInsert(command, this.#options)
     if (isGroupStart(command.key)) partitions.insert(command, done, options, tag)
     else ranges.mutateWith(command.key, command, done, options, tag)
   }
@@ -394,7 +392,7 @@ export class Qos0Router implements InsertLog {
     location: Location | null,
   ): InsertResult | 'store' {
     const { identity = null, sentTo } = insert
-    const { forwarder, scheduler, isOpen } = this.#options
+    const { forwarder, scheduler } = this.#options
     if (location === 'absent') return location
     // The lookup of the session's location timed out. The QoS 0 message can still be delivered if the client is
     // connected to this node.
@@ -419,7 +417,7 @@ export class Qos0Router implements InsertLog {
       retain,
       subscriptionIds,
     }
-    if (position !== undefined && isOpen('qos0-order')) forwarded.position = position
+    if (position !== undefined) forwarded.position = position
     if (identity !== null) forwarded.identity = identity
     forwarder.send(receiver.node as NodeId, forwarded)
     sentTo?.(receiver.node)

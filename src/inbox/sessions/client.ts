@@ -6,6 +6,7 @@ import { compareBytes } from '../../kv/engine/bytes.ts'
 import type {
   AttachRequest,
   InboxHead,
+  PublishDigests,
   Qos2Calls,
   SessionCalls,
   SessionHandle,
@@ -16,7 +17,6 @@ import { conflict } from '../errors.ts'
 import type { NodeLeases } from '../leases/node-leases.ts'
 import { groupsOf, type InboxObserver } from '../observer.ts'
 import { fenceOf, type InboxRanges, inboxKey, propose, proposeAs, queryAt } from '../ranges.ts'
-import { downgrade, formerOf, type OpenGates, receiveForm } from '../store/older-releases.ts'
 import { GROUP_MARK, nameOf, pageBounds } from '../store/schema.ts'
 import type { InboxQueryResult } from '../store/tables.ts'
 import { SessionLookups } from './session-lookups.ts'
@@ -30,7 +30,7 @@ import type { SubscriptionConfirmer } from './subscription-confirmer.ts'
  */
 const LIST_QUERIES_MAX = 20
 
-interface Parts extends OpenGates {
+interface Parts {
   ranges: InboxRanges
   clock: Clock
   observer: InboxObserver
@@ -42,14 +42,14 @@ export function sessionCalls(
   ownership: SessionOwnership,
   confirmer: SubscriptionConfirmer,
 ): SessionCalls {
-  const { ranges, clock, observer, leases, isOpen } = parts
+  const { ranges, clock, observer, leases } = parts
   const lookups = new SessionLookups(ranges, clock)
   return {
     async head(key, msMax, willPending) {
       const start = inboxKey(key)
       const options: { deadlineMs?: number } = msMax === undefined ? {} : { deadlineMs: msMax }
       if (willPending !== undefined) {
-        if (msMax !== undefined && isOpen('session-lookups')) {
+        if (msMax !== undefined) {
           const untilMs = clock.monotonic() + msMax
           if (!(await lookups.mayExist(start, untilMs, msMax))) return null
           options.deadlineMs = Math.max(1, untilMs - clock.monotonic())
@@ -72,7 +72,6 @@ export function sessionCalls(
         )
       }
       const command = attachCommand(request)
-      downgrade(command, parts)
       const response = await ownership.attach(command, request)
       const { incarnation, attachment, sessionPresent, subscriptions, received, ended, previous, tail = 0 } = response
       const owner: SessionHandle = { tenant, inbox, incarnation, connection, attachment, tailAtAttach: tail }
@@ -105,7 +104,6 @@ export function sessionCalls(
       const overtakenAfter = Math.max(liveSentUpTo, feed?.spareUpTo ?? 0)
       if (overtakenAfter < command.sentUpTo) command.extension = { overtakenAfter, ...command.extension }
       if (reason !== undefined) command.reason = reason
-      downgrade(command, parts)
       const outcome = await ownership.detach(command)
       if (outcome === 'conflict') throw conflict(owner)
     },
@@ -177,17 +175,11 @@ function copyWill({ message, delaySeconds, listener }: Will, sender: string): Wi
   }
 }
 
-export function subscriptionCalls(
-  ranges: InboxRanges,
-  confirmer: SubscriptionConfirmer,
-  gates: OpenGates,
-): SubscriptionCalls {
+export function subscriptionCalls(ranges: InboxRanges, confirmer: SubscriptionConfirmer): SubscriptionCalls {
   return {
     async subscribe(owner, subscriptions) {
       confirmer.flush(owner)
-      const command = { type: 'subscribe' as const, ...fenceOf(owner), subscriptions }
-      downgrade(command, gates)
-      return (await proposeAs(ranges, owner, command)).outcomes
+      return (await proposeAs(ranges, owner, { type: 'subscribe', ...fenceOf(owner), subscriptions })).outcomes
     },
     confirm: (owner, filters, isUrgent) => {
       if (filters.length > 0) confirmer.add(owner, filters)
@@ -217,10 +209,10 @@ export function sendConfirm(ranges: InboxRanges, log: Logger, owner: SessionHand
   })
 }
 
-export function qos2Calls(ranges: InboxRanges, gates: OpenGates): Qos2Calls {
+export function qos2Calls(ranges: InboxRanges): Qos2Calls {
   return {
     async receive(owner, packetId, digests = null, dup = true) {
-      const form = digests === null ? ({ type: 'receive' } as const) : receiveForm(digests, dup, gates)
+      const form = digests === null ? ({ type: 'receive' } as const) : receiveForm(digests, dup)
       const { number, repeated, floor, isRouted } = await proposeAs(ranges, owner, {
         packetId,
         ...form,
@@ -232,11 +224,20 @@ export function qos2Calls(ranges: InboxRanges, gates: OpenGates): Qos2Calls {
       await proposeAs(ranges, owner, { type: 'refuse', ...fenceOf(owner), packetId, digest: formerOf(digests) })
     },
     async markRouted(owner, numbers) {
-      if (numbers.length > 0 && gates.isOpen('publisher-queues'))
-        await propose(ranges, { type: 'mark-routed', key: inboxKey(owner), numbers })
+      if (numbers.length > 0) await propose(ranges, { type: 'mark-routed', key: inboxKey(owner), numbers })
     },
     async release(owner, packetId) {
       return (await proposeAs(ranges, owner, { type: 'release', ...fenceOf(owner), packetId })) === 'done'
     },
   }
+}
+
+function receiveForm(digests: PublishDigests | number, dup: boolean) {
+  const form = { type: 'receive-digest', digest: formerOf(digests), dup } as const
+  return typeof digests === 'number' ? form : { ...form, extension: { soundDigest: digests.sound } }
+}
+
+/** Returns the digest that goes into the fixed layout of a command. */
+function formerOf(digests: PublishDigests | number): number {
+  return typeof digests === 'number' ? digests : digests.former
 }

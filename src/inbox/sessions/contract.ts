@@ -82,8 +82,7 @@ export interface Qos2Calls {
   refuse(owner: SessionHandle, packetId: number, digests: PublishDigests | number): Promise<void>
   /**
    * Records that the QoS 2 publishes with these numbers were routed completely, although their PUBREL has not come. The
-   * connection need not own the session any more, because a client id never reuses a number. Skips unknown numbers, and
-   * does nothing while the feature gate `publisher-queues` is closed.
+   * connection need not own the session any more, because a client id never reuses a number. Skips unknown numbers.
    */
   markRouted(owner: SessionHandle, numbers: readonly number[]): Promise<void>
   /**
@@ -127,7 +126,7 @@ export interface AttachRequest extends InboxKey {
    * client's session. Default 0.
    */
   waitedMs?: number
-  /** Set to record the connection's presence, which needs {@link Inbox.recordsPresence}. An offline state is kept this long. */
+  /** Set to record the connection's presence. An offline state is kept this long. */
   presenceRetentionSeconds?: number
 }
 
@@ -190,7 +189,7 @@ export interface InboxHead extends InboxKey {
   user: string
   address: string
   protocol: 3 | 4 | 5
-  /** Set if the user owns the client id (feature gate `session-owners`). */
+  /** Set if the user owns the client id (since 0.4.0). */
   ownsClientId?: true
   /** See `InboxLimits.origin`. A list omits it, as do nodes of earlier releases. */
   limitsSource?: string
@@ -227,13 +226,13 @@ export interface InboxSubscription {
    */
   pending: boolean
   /**
-   * Set for a subscription that replays a stream, which has no route and is never pending. Needs the feature gate
-   * `streams`. Without it, a filter that begins with `$stream/` is an ordinary one.
+   * Set for a subscription that replays a stream, which has no route and is never pending.
+   * Without it, as before late 0.2.0, a filter that begins with `$stream/` is an ordinary one.
    */
   position?: StreamPosition
   /** In a request: its Retain Handling, from which the session derives {@link owed}. */
   retainHandling?: number
-  /** Set for a pending subscription, with the feature gate `publisher-queues`. Read it with `owedRetainedOf`. */
+  /** Set for a pending subscription, unless it was stored before 0.8.0. Read it with `owedRetainedOf`. */
   owed?: OwedRetained | null
 }
 
@@ -273,7 +272,7 @@ export type SubscribeOutcome = 'new' | 'replaced' | 'quota'
 
 /** Two unsigned 32-bit hashes of a QoS 2 publish's topic and payload. */
 export interface PublishDigests {
-  /** Stored and compared once the feature gate `publisher-queues` is open. */
+  /** Absent in data before 0.8.0. */
   sound: number
   /** The weaker hash of earlier releases. It decides alone if the publish or its retransmission lacks the sound one. */
   former: number

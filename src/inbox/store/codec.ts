@@ -22,7 +22,7 @@ import { createRecordReader, damaged, type RecordReader } from './wire.ts'
 
 const VERSION = 1
 
-/** This code and a `CommandExtension` precede the type code of a command that has one (feature gate `job-rules`). */
+/** This code and a `CommandExtension` precede the type code of a command that has one (since 0.6.0). */
 const EXTENSION = 127
 
 const BY_CODE: { type: string; read: Layout<Command>['read'] }[] = []

@@ -6,7 +6,7 @@ import type { CommandExtension } from './extensions.ts'
 export interface Keyed {
   /** The key prefix of a session or queue (see `schema.ts`). It decides which range runs the command. */
   key: Uint8Array
-  /** Further fields, as a protobuf message. Set it only once the feature gate `job-rules` is enabled. */
+  /** Further fields, as a protobuf message. Absent in logs before 0.6.0. */
   extension?: CommandExtension
 }
 

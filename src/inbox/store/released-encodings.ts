@@ -2,24 +2,24 @@
  * The released layouts that hide a field in an unrelated number. Logs on disk and nodes of other releases have these
  * bytes, so they stay. Do not extend or imitate them: a new field belongs in `extensions.ts`.
  *
- *     command         number          what is added to it                          feature gate
- *     insert          type code       128: `countsDrops`                           queue-admin
- *                                     160: also `limitsAtMs`, as before in batch   queue-upkeep
- *                                     192: also `limitsAtMs`, which follows        queue-upkeep
- *                                     `depth`, on top of each of these             group-partitions
- *                     QoS             3 instead: the QoS and `copies` follow       subscription-settings
- *                     that later QoS  4 times the index of `allowance`             queue-limits
- *     trim            list length     2^32: `lag` follows the list                 delivery-windows
- *     member-trim     list length     2^32: `demand` follows the list              delivery-windows
- *     join            member limit    2^32: `evicts`                               queue-upkeep
- *                                     2^33: `isConnected`                          queue-upkeep
- *                                     2^34: `replaces` follows the limits          queue-upkeep
- *     member-open     credit          2^32: `isListedOrdered`                      subscription-settings
- *                                     2^33: `isUpToDate`                           delivery-windows
- *                                     2^34 times `orderBy`                         group-selection
- *                                     2^50: `held` follows                         delivery-windows
- *                                     2^51: `handover` follows                     key-handover
- *     member-decline  sequence        2^52: `isTooLarge`                           key-handover
+ *     command         number          what is added to it                          since
+ *     insert          type code       128: `countsDrops`                           0.4.0
+ *                                     160: also `limitsAtMs`, as before in batch   0.5.0
+ *                                     192: also `limitsAtMs`, which follows        0.5.0
+ *                                     `depth`, on top of each of these             0.4.0
+ *                     QoS             3 instead: the QoS and `copies` follow       0.3.0
+ *                     that later QoS  4 times the index of `allowance`             0.4.0
+ *     trim            list length     2^32: `lag` follows the list                 0.4.0
+ *     member-trim     list length     2^32: `demand` follows the list              0.4.0
+ *     join            member limit    2^32: `evicts`                               0.5.0
+ *                                     2^33: `isConnected`                          0.5.0
+ *                                     2^34: `replaces` follows the limits          0.5.0
+ *     member-open     credit          2^32: `isListedOrdered`                      0.3.0
+ *                                     2^33: `isUpToDate`                           0.4.0
+ *                                     2^34 times `orderBy`                         0.4.0
+ *                                     2^50: `held` follows                         0.4.0
+ *                                     2^51: `handover` follows                     0.5.0
+ *     member-decline  sequence        2^52: `isTooLarge`                           0.5.0
  *
  * Three stored records give a number a second meaning too. These are states, which their handlers interpret: `REVOKED`
  * in `queue-record.ts`, `OPENING` in `group.ts`, and `FIRST_BLOCK` in `assignments.ts`.

@@ -8,7 +8,7 @@ import type { InboxRanges } from '../ranges.ts'
 import { pageBounds } from '../store/schema.ts'
 import type { TenantCountResult } from './store/tenant-removal.ts'
 
-/** Counts and removes all inboxes of a tenant (feature gate `tenant-lifecycle`). It leaves their routes. */
+/** Counts and removes all inboxes of a tenant (since 0.6.0). It leaves their routes. */
 export class TenantInboxes {
   readonly #ranges: InboxRanges
   readonly #observer: Pick<InboxObserver, 'backlogs' | 'dropThrottledWills'>

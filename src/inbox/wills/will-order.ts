@@ -12,7 +12,6 @@ import { type Clock, sleep } from '../../base/time/clock.ts'
 import { QueueFull } from '../../domain/refusals.ts'
 import type { InboxKey, ReturningClient, WillPublisher } from '../contract.ts'
 import { type InboxRanges, inboxKey, queryAt } from '../ranges.ts'
-import type { OpenGates } from '../store/older-releases.ts'
 import { AWAITED_MAX } from './store/will.ts'
 import { decodeWill, type StoredWill } from './store/will-record.ts'
 import { type ConfirmWill, WILL_WAIT_MS } from './will-attempts.ts'
@@ -23,7 +22,7 @@ const POLL_MS_MAX = 250
 /** At most two attempts begin within this time, so that one which fails with an earlier command is repeated immediately. */
 const RETRY_MS = 1_000
 
-export interface WillOrderParts extends OpenGates {
+export interface WillOrderParts {
   ranges: Pick<InboxRanges, 'query'>
   clock: Clock
   /** Returns null before the inbox has started. */
@@ -59,7 +58,7 @@ export class WillOrder {
       await this.#client.earlier
     }
     this.#setPaused(true)
-    if (!(await this.#awaitLeader()) && this.#canReadWills) await this.#publishHere()
+    if (!(await this.#awaitLeader())) await this.#publishHere()
     this.#setPaused(false)
   }
 
@@ -79,15 +78,8 @@ export class WillOrder {
     return false
   }
 
-  get #canReadWills(): boolean {
-    return this.#parts.isOpen('will-order')
-  }
-
   async #isPending(deadlineMs: number): Promise<boolean> {
-    const { ranges } = this.#parts
-    if (this.#canReadWills) return (await this.#read({ deadlineMs }))?.length !== 0
-    const query = { type: 'head', key: this.#key, wills: true } as const
-    return (await queryAt(ranges, query, { deadlineMs }).catch(() => 'will-pending')) === 'will-pending'
+    return (await this.#read({ deadlineMs }))?.length !== 0
   }
 
   async #publishHere(): Promise<void> {

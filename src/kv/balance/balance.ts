@@ -4,7 +4,7 @@ import { drainStep, leaderStep, slowLeaderStep } from './leader-balancer.ts'
 import { copysetStep, leaderLoadStep, loadSplitStep, reliefSplitStep } from './load-balancer.ts'
 import { rightNeighbours } from './neighbours.ts'
 import { membershipStep, responsibleBalancer, type Step } from './replica-balancer.ts'
-import { isActive, type Rules } from './rules.ts'
+import { isEnabled, type Rules } from './rules.ts'
 import { colocateStep, mergeStep, preSplitStep, sizeSplitStep } from './split-merge-balancer.ts'
 import { fullestFirst, homeStep, spreadStep, zoneStep } from './spread-balancer.ts'
 
@@ -37,7 +37,7 @@ export function balance(state: ClusterState, nowMs: number, rules: Rules): Propo
   const plan: Proposal[] = []
   let count = 0
   for (const balancer of view.inStorm ? REQUIRED : [...REQUIRED, ...OPTIONAL]) {
-    if (!isActive(rules, balancer.name)) continue
+    if (!isEnabled(rules, balancer.name)) continue
     const free = ranges.filter((range) => !taken.has(range.descriptor.id))
     for (const proposal of balancer.propose(view, free)) {
       if (!UNLIMITED.includes(balancer.name) && ++count > rules.proposalsMax) break

@@ -28,7 +28,7 @@ export class ClusterView implements MergeView, HomeView {
   readonly ranges: readonly RangeView[]
   /** The ranges that are placed by their write load. */
   readonly weighted: readonly RangeView[]
-  readonly voters: ReplicaCounts
+  readonly voters = new ReplicaCounts('cluster')
   readonly leaders = new ReplicaCounts('cluster')
   /**
    * For each store, the total writes per second of the ranges in which it is a voter. Only the ranges that the balancer
@@ -73,7 +73,7 @@ export class ClusterView implements MergeView, HomeView {
   readonly #byKeySpace = new Map<string, RangeView[]>()
   /** The number of planned splits, by key space. */
   readonly #splits = new Map<string, number>()
-  /** Empty during an upgrade, or while the meta range is unknown. */
+  /** Empty while the meta range is unknown. */
   readonly #homes: ReadonlyMap<string, readonly string[]>
   readonly #spreadCauses: ReadonlyMap<string, SpreadCause>
   readonly #reported = new Map<string, boolean>()
@@ -83,7 +83,6 @@ export class ClusterView implements MergeView, HomeView {
     this.rules = rules
     this.nowMs = nowMs
     this.#supplied = state.supplied
-    this.voters = new ReplicaCounts(rules.countsMetaRange ? null : 'cluster')
     this.stores = [...state.stores].sort((a, b) => (a.id < b.id ? -1 : 1))
     this.ranges = [...state.ranges].sort((a, b) => (a.descriptor.id < b.descriptor.id ? -1 : 1))
     this.loads = new KeySpaceLoads(this.ranges, rules)
@@ -104,7 +103,7 @@ export class ClusterView implements MergeView, HomeView {
       }
     }
     const [meta] = this.rangesOf('cluster')
-    this.#homes = rules.hasHome && meta !== undefined ? chooseHomes(this, meta) : new Map()
+    this.#homes = meta === undefined ? new Map() : chooseHomes(this, meta)
     this.#spreadCauses = spreadCauses(this, [...this.#byKeySpace.keys()])
     this.#mergeTargets = mergePairs(this)
     for (const [right, left] of this.#mergeTargets) this.#merging.add(right).add(left.descriptor.id)
@@ -150,7 +149,7 @@ export class ClusterView implements MergeView, HomeView {
 
   /** True if the voters of the range's key space are spread evenly by their number. */
   spreadsByCount({ descriptor: { service } }: RangeView): boolean {
-    return !this.rules.hasHome || this.spreadCause(service)?.byCount === true
+    return this.spreadCause(service)?.byCount === true
   }
 
   /** True if the load and size of all ranges of the key space are known. */

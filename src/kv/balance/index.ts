@@ -4,7 +4,6 @@ export { type DecommissionPlan, decommissionPlan } from './decommission.ts'
 export { explain, isWanted } from './explain.ts'
 export { firstVoters } from './first-voters.ts'
 export { notLeading } from './not-leading.ts'
-export { besideOlderReleases } from './older-releases.ts'
 export { type BalancingProgress, balancingProgress } from './progress.ts'
 export { canonicalRuleText, type RuleText, rulesFrom, textsFrom } from './rule-parser.ts'
 export {
@@ -13,7 +12,6 @@ export {
   KEY_SPACE_RULES,
   type KeySpaceRules,
   keySpaceRules,
-  RULE_GATES,
   RULES,
   type Rules,
 } from './rules.ts'

@@ -4,7 +4,7 @@ import type { KeySpaceLoads } from './key-space-loads.ts'
 import { rightNeighbours } from './neighbours.ts'
 import { crowding, least, type PlacementView } from './placement.ts'
 import { holds, storesOf } from './replica-counts.ts'
-import { isActive, type KeySpaceRules } from './rules.ts'
+import { isEnabled, type KeySpaceRules } from './rules.ts'
 
 /** The part of the cluster state that is needed to decide which ranges may merge. */
 export interface MergeView extends PlacementView {
@@ -43,7 +43,7 @@ export function isMergeable(view: MergeView, left: RangeView, right: RangeView):
 
 /** True if two neighbours have so small a part of their key space's writes that one range balances as well as two. */
 function isSurplus(view: MergeView, left: RangeView, right: RangeView): boolean {
-  if (!view.rules.mergesBusyRanges || !view.splitsForRelief(left)) return false
+  if (!view.splitsForRelief(left)) return false
   const { peak, now } = view.evenShare(left)
   if (left.writeLoad + right.writeLoad >= now * SURPLUS_SHARE) return false
   return peakWrites(left) + peakWrites(right) < peak * SURPLUS_PEAK_SHARE
@@ -62,7 +62,7 @@ export function peakWrites({ writeLoad, peakWriteLoad = 0 }: RangeView): number 
 export function mergePairs(view: MergeView): Map<string, RangeView> {
   const pairs = new Map<string, RangeView>()
   const { rules, ranges } = view
-  if (!isActive(rules, 'merge') || !isActive(rules, 'range-spread')) return pairs
+  if (!isEnabled(rules, 'merge') || !isEnabled(rules, 'range-spread')) return pairs
   const rights = rightNeighbours(ranges)
   const inKeyOrder = [...ranges].sort((a, b) => compareStarts(a.descriptor, b.descriptor))
   for (const left of inKeyOrder) {

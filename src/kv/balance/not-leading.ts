@@ -8,7 +8,7 @@ import type { ClusterState, Proposal, RangeView } from './contract.ts'
 import { SHORT_PERCENT } from './load-balancer.ts'
 import { upcomingChanges } from './progress.ts'
 import { storesOf } from './replica-counts.ts'
-import { isActive, type Rules } from './rules.ts'
+import { isEnabled, type Rules } from './rules.ts'
 import { spreadBytes } from './spread-causes.ts'
 
 type Cause = 'planned' | 'unfit' | 'follower' | 'learner' | 'spare'
@@ -75,9 +75,9 @@ function describe({ rules, inStorm }: ClusterView, cause: Exclude<Cause, 'spare'
     case 'unfit':
       return 'A node gets none while it is draining, about to stop, demoted or short of disk space (freeBytesMin)'
     case 'follower':
-      return isActive(rules, 'leader-spread')
+      return isEnabled(rules, 'leader-spread')
         ? 'A follower has the data, and takes over when a leader fails or leads too many ranges'
-        : 'A follower has the data, but the balancer leader-spread is off or waits for an upgrade'
+        : 'A follower has the data, but the balancer leader-spread is off'
     case 'learner':
       return 'A range needs an odd number of voters, so a learner keeps a copy, and votes once another node joins'
   }
@@ -91,10 +91,10 @@ function describeSpare(view: ClusterView, ranges: readonly RangeView[], nameOf: 
     ? `The data stays on ${listed([...home].map(nameOf).sort())} until it needs more nodes`
     : 'The present ranges need no more nodes'
   const conditions: string[] = []
-  if (!isActive(rules, 'range-spread')) why = 'The balancer range-spread is off'
+  if (!isEnabled(rules, 'range-spread')) why = 'The balancer range-spread is off'
   else if (isHome) conditions.push(...spreadConditions(view, ranges))
   else conditions.push('when load or size splits more ranges')
-  if (isActive(rules, 'replacement'))
+  if (isEnabled(rules, 'replacement'))
     conditions.push(`when a voter has been dead for ${duration(rules.replaceDeadAfterMs)} (replaceDeadAfterMs)`)
   if (conditions.length === 0) return why
   const last = conditions.pop()
@@ -111,7 +111,7 @@ function spreadConditions(view: ClusterView, ranges: readonly RangeView[]): stri
   const bytes = spreadBytes(view, view.rangesOf(service), view.homeOf(service))
   const size = bytes < 2 ** 30 ? `${Math.round(bytes / 2 ** 20)} MiB` : `${Number((bytes / 2 ** 30).toFixed(1))} GiB`
   const bySize = `when a service such as ${service} holds more than ${size}`
-  if (!isActive(rules, 'load-split')) return [bySize]
+  if (!isEnabled(rules, 'load-split')) return [bySize]
   if (!view.splitsForRelief(range))
     return [bySize, `when it has more than ${view.service(range).splitLoad} requests a second (splitLoad)`]
   const pressure = rules.spreadsWithoutPressure ? '' : ` and a voter is ${SHORT_PERCENT} % busy`

@@ -1,19 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
-import type { Gate } from '../../cluster/feature-gates.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
 import { roleOf } from '../key-spaces.ts'
 import { BALANCERS, type BalancerName } from './contract.ts'
-
-/** The meta range's default number of voters before the home copyset. Older nodes would restore it. */
-const OLDER_META_VOTERS = 5
-
-/** The rules that older nodes cannot parse, each with the feature gate that must be open before it can be set. */
-export const RULE_GATES: ReadonlyMap<string, Gate> = new Map([
-  ['spreadLoad', 'load-balancing'],
-  ['loadCoolDownMs', 'load-balancing'],
-  ['enabled.slow-nodes', 'slow-nodes'],
-  ['voters', 'home-copyset'],
-])
 
 /** The targets and limits of the balancers. They are stored in the cluster's metadata range. */
 export interface Rules {
@@ -67,16 +55,6 @@ export interface Rules {
    * mean. A difference of one replica or leader is always tolerated.
    */
   slackPercent: number
-
-  // Operators cannot set the remaining rules. Only `older-releases.ts` changes them.
-
-  /** The balancers that wait, even if they are enabled. */
-  postponed: readonly BalancerName[]
-  /** Without a home copyset, all cold ranges are spread by their number. */
-  hasHome: boolean
-  /** Whether the meta range counts among a store's ranges, although it has hardly any work. */
-  countsMetaRange: boolean
-  mergesBusyRanges: boolean
 }
 
 export interface KeySpaceRules {
@@ -134,19 +112,10 @@ export const RULES: Rules = {
   caughtUpEntries: 1_000,
   freeBytesMin: 2 * 2 ** 30,
   slackPercent: 10,
-  postponed: [],
-  hasHome: true,
-  countsMetaRange: false,
-  mergesBusyRanges: true,
 }
 
 export function isEnabled(rules: Rules, name: BalancerName): boolean {
   return name === 'catch-up' || (rules.enabled[name] ?? true)
-}
-
-/** True if the balancer is enabled, and does not wait for the end of an upgrade. */
-export function isActive(rules: Rules, name: BalancerName): boolean {
-  return isEnabled(rules, name) && !rules.postponed.includes(name)
 }
 
 /** Returns a key space's rules. A lazy one inherits those of its role, except the split keys, which it cannot share. */
@@ -157,7 +126,6 @@ export function keySpaceRules(rules: Rules, keySpace: string): KeySpaceRules {
 
 /** Returns the meta range's default number of voters. Unreplicated data does not make the users and settings so too. */
 function metaVoters(rules: Rules): number {
-  if (!rules.hasHome) return OLDER_META_VOTERS
   const counts = STATEFUL_ROLES.map((keySpace) => keySpaceRules(rules, keySpace).voters)
   return Math.max(rules.voters || KEY_SPACE_RULES.voters, ...counts)
 }

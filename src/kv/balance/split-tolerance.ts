@@ -5,7 +5,7 @@ import { storesOf } from './replica-counts.ts'
 import { isEnabled, type Rules } from './rules.ts'
 
 /** The reasons why ranges have different voters. The first one that applies to any range is reported. */
-const CAUSES = ['upgrade', 'replica-counts', 'roles', 'size', 'load', 'disabled', 'moving'] as const
+const CAUSES = ['replica-counts', 'roles', 'size', 'load', 'disabled', 'moving'] as const
 type Cause = (typeof CAUSES)[number]
 
 export interface SplitTolerance {
@@ -38,7 +38,6 @@ export function splitTolerance(state: ClusterState, rules: Rules): SplitToleranc
 
 function causeOf(view: ClusterView, range: RangeView, anchor: RangeView): Cause {
   const { service } = range.descriptor
-  if (!view.rules.hasHome) return 'upgrade'
   const countsDiffer = view.voterCount(range) !== view.voterCount(anchor)
   if (countsDiffer && view.service(range).voters !== view.service(anchor).voters) return 'replica-counts'
   if (view.homeOf('cluster').some((id) => view.alive(id) && !view.hasRole(id, service))) return 'roles'

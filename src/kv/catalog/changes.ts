@@ -89,7 +89,7 @@ export abstract class CatalogChanges<Entry extends CatalogEntry> {
     key: string,
     edit: (stored: Entry | null) => Result | Promise<Result>,
   ): Promise<Result> {
-    await this.#settings.requireGate(this.#kind.gate, `${titleOf(this.#kind)}s are not enabled yet`)
+    await this.#settings.requireFormed(`${titleOf(this.#kind)}s are not enabled yet`)
     return this.retrying(key, async () => {
       const stored = await this.#readVersioned(key)
       const next: Result = await edit(stored.record)

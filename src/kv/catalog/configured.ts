@@ -4,22 +4,13 @@ import type { Gate } from '../../cluster/feature-gates.ts'
 import type { NodeId } from '../../domain/ids.ts'
 import { toQueueLimit } from '../../domain/queue-limits.ts'
 import { defined, type Field, type Fields } from '../files/decide.ts'
-import { FileFollower, type FollowerParts, type Liveness } from '../files/follower.ts'
+import { FileFollower, type FollowerParts } from '../files/follower.ts'
 import { heldRemovalText } from '../files/records.ts'
-import { isKeptClosed, type SettingChange } from '../meta/index.ts'
+import type { SettingChange } from '../meta/index.ts'
 import { isDeleting } from '../meta/tenant-deletions.ts'
 import type { CatalogChanges } from './changes.ts'
 import type { CatalogCopy } from './copy.ts'
 import { type CatalogEntry, keyOf, type Named, titleOf } from './kind.ts'
-
-/** A maximum, or the policy that applies when it is reached. */
-export type Limit = number | string
-
-/** What the other nodes report about their configuration files. */
-export interface PeerConfigurations extends Liveness {
-  /** Whether a node is known to need no more than `limit` for a configuration key. One that is down is not. */
-  allows(node: NodeId, key: string, limit: Limit): boolean
-}
 
 /** How the definitions of a configuration file become records of their kind. */
 export interface FileRules<Entry, Definition> {
@@ -40,7 +31,7 @@ export interface FileRules<Entry, Definition> {
   checkCompatible(definition: Definition, stored: Entry): void
   /** Returns the topic filters that `value` takes from the definition, and whose messages are not stored so far. */
   missedFilters(definition: Definition, stored: Entry | undefined, value: Fields): readonly string[]
-  /** Returns the feature gates that the definition needs, apart from that of its kind. */
+  /** Returns the feature gates that the definition needs. */
   gatesOf?(definition: Definition): Gate[]
   /** The fields that can delete messages: maximums, and the policy that applies when one is reached. */
   limits: readonly string[]
@@ -58,7 +49,6 @@ export interface FileDefinition extends Named {
 interface ConfiguredParts<Entry extends CatalogEntry> extends FollowerParts {
   copy: CatalogCopy<Entry>
   changes: CatalogChanges<Entry>
-  peers: PeerConfigurations | undefined
 }
 
 /** The policies with which a full queue drops no acknowledged message. */
@@ -76,7 +66,7 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
   readonly #confirmed = new WeakSet<Definition>()
 
   constructor(parts: ConfiguredParts<Entry>, rules: FileRules<Entry, Definition>) {
-    const { copy, meta, peers, log } = parts
+    const { copy, meta, log } = parts
     const { section, noun } = copy.kind
     this.#parts = parts
     this.#rules = rules
@@ -103,11 +93,8 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
           return this.#definitions.get(key)?.emptyFields?.includes(field) === true && keepsLess(from, to)
         },
         holds: (key, field) => this.#held.get(key)?.has(field) === true,
-        accepts: (key, node, field) =>
-          this.#usesGossip && this.#accepts(this.#definitions.get(key)!, node as NodeId, field),
       },
     })
-    peers?.watch(() => this.#usesGossip && this.follower.recheck())
   }
 
   /** Sets the definitions of this node's file. They are stored in the background. */
@@ -155,7 +142,7 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
         subject: `${kind.noun} "${definition.name}"`,
         tenant: definition.tenant,
         filters: this.#rules.missedFilters(definition, records.get(key), value),
-        gates: [kind.gate, ...(this.#rules.gatesOf?.(definition) ?? [])],
+        gates: this.#rules.gatesOf?.(definition) ?? [],
         problem:
           this.follower.refusalOf(key) ?? this.#conflictOf(definition) ?? this.#rules.closedGate?.(definition, value),
       }
@@ -183,19 +170,6 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
     const definition = this.#definitions.get(key)
     const isDeclared = copy.records.get(key)?.declaredBy.includes(self as NodeId) === true
     return definition === undefined ? !isDeclared : isDeclared && this.#confirmed.has(definition)
-  }
-
-  /** Gossip lacks some fields, so it decides nothing if the feature gate is about to open. */
-  get #usesGossip(): boolean {
-    return isKeptClosed(this.#parts.meta.state, 'stored-settings', this.#parts.self)
-  }
-
-  #accepts(definition: Definition, node: NodeId, field: string): boolean {
-    const { copy, peers } = this.#parts
-    const option = (definition as unknown as Record<string, unknown>)[field]
-    const value = Array.isArray(option) ? option.toSorted().join() : this.#rules.fieldsOf(definition)[field]
-    const setting = `${copy.kind.section}.${definition.name}.${field}`
-    return peers?.allows(node, setting, value as Limit) ?? true
   }
 
   async #store(key: string, value: Fields, others: readonly SettingChange[]): Promise<boolean> {

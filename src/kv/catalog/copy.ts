@@ -1,4 +1,5 @@
 import type { Logger } from '../../base/logging.ts'
+import { NOT_FORMED } from '../../cluster/feature-gates.ts'
 import type { NodeId, TenantId } from '../../domain/ids.ts'
 import type { MetaAccess } from '../controller/meta-settings.ts'
 import type { MetaChange } from '../meta/index.ts'
@@ -43,17 +44,13 @@ export class CatalogCopy<Entry extends CatalogEntry> {
     })
   }
 
-  get isEnabled(): boolean {
-    return this.#local.state.isOpen(this.kind.gate)
-  }
-
   get liftsLimits(): boolean {
     return this.#local.state.isOpen('lifted-limits')
   }
 
   /** Why no record can be stored yet, or null. */
   get blocked(): string | null {
-    return this.isEnabled ? null : `the feature gate "${this.kind.gate}" is not open yet`
+    return this.#local.state.isFormed ? null : NOT_FORMED
   }
 
   /** Lists the first `countMax` records above the key `after`, of one tenant or of all, in the order of their keys. */
@@ -81,7 +78,7 @@ export class CatalogCopy<Entry extends CatalogEntry> {
   /** Returns the listeners' argument, or null if the change does not concern this catalog. */
   #apply(change: MetaChange, replaced: Replaced<Entry>): Entry[] | null {
     const { kind } = this
-    if (change.type === 'gate') return change.gate === kind.gate || this.outdated.size > 0 ? [] : null
+    if (change.type === 'gate') return this.#local.state.isFormed ? [] : null
     if (change.type !== 'setting' && change.type !== 'setting-removed') return null
     const { section, name } = change.type === 'setting' ? change.setting : change
     if (section !== kind.section && section !== kind.tombstones) return null

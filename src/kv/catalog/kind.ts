@@ -5,7 +5,6 @@
  *     section      <tenant>/<name>   a record
  *     tombstones   <id>              a deleted record whose data may still exist
  */
-import type { Gate } from '../../cluster/feature-gates.ts'
 import type { NodeId, TenantId } from '../../domain/ids.ts'
 import type { ClusterLimitName } from './cluster-limits.ts'
 
@@ -31,7 +30,6 @@ type Limits = Readonly<Record<string, unknown>>
 export interface CatalogKind<Entry extends CatalogEntry> {
   /** Names the kind in messages and log fields, such as `stream`. */
   noun: string
-  gate: Gate
   section: string
   tombstones: string
   /** The cluster's limit on the number of records. The tenant's quota has the same name. */

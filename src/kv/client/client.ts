@@ -104,7 +104,7 @@ export interface KeySpace {
   confirm(): Promise<boolean>
   /**
    * Creates the key space unless it exists. Concurrent calls resolve in call order. Rejects with a BrokerError if the
-   * feature gate is closed, the meta range has no quorum, or no node can host the ranges.
+   * cluster has not formed, the meta range has no quorum, or no node can host the ranges.
    */
   ensure(): Promise<void>
 }

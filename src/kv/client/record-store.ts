@@ -9,14 +9,11 @@ import type {
 /**
  * Stores users, roles, API tokens, bans and audit entries as opaque values, and replicates them to every node.
  *
- * `write` and `append` need a quorum. Once they resolve, local reads see the change. They throw UNAVAILABLE until all
- * nodes support the feature gate `users`, and INVALID_ARGUMENT for a batch that exceeds `RECORD_LIMITS`.
+ * `write` and `append` need a quorum. Once they resolve, local reads see the change. They throw UNAVAILABLE while the store
+ * is not `writable`, and INVALID_ARGUMENT for a batch that exceeds `RECORD_LIMITS`.
  */
 export interface RecordStore extends RecordReader {
-  /**
-   * True if users, roles and other records can be stored, which requires the feature gate `users` to be open. Until
-   * then there are no records.
-   */
+  /** False until the first node of the cluster has registered. Until then there are no records. */
   readonly writable: boolean
   /** Waits until this node's replica has every change that was committed before the call. It needs a quorum. */
   sync(): Promise<void>

@@ -257,8 +257,7 @@ export class BalanceController {
   }
 
   #ownReport(): StoreStateReport {
-    const report = { ...this.#options.storeReport(), draining: this.#draining }
-    return this.#options.meta().isOpen('cpu-balancing') ? { ...report, pressure: this.#pressure.pressure } : report
+    return { ...this.#options.storeReport(), draining: this.#draining, pressure: this.#pressure.pressure }
   }
 
   /** Returns the stores that hold replicas or are being decommissioned. */

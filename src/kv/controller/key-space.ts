@@ -1,7 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import { type Clock, sleep } from '../../base/time/clock.ts'
-import { gateClosed } from '../../cluster/feature-gates.ts'
+import { NOT_FORMED } from '../../cluster/feature-gates.ts'
 import { type ClusterState, firstVoters, type Rules } from '../balance/index.ts'
 import type { KeySpace } from '../client/client.ts'
 import { LAZY_KEY_SPACES, type LazyKeySpaceName } from '../key-spaces.ts'
@@ -102,10 +102,10 @@ export class MetaKeySpace implements KeySpace {
   async #create(): Promise<void> {
     const { meta, local, log, clusterState, rules } = this.#options
     const name = this.#name
-    const { gate, role } = LAZY_KEY_SPACES[name]
+    const { role } = LAZY_KEY_SPACES[name]
     await this.#catchUp()
     if (this.exists) return
-    if (!local.state.isOpen(gate)) throw gateClosed(gate, `Cannot store "${name}" data yet`)
+    if (!local.state.isFormed) throw this.#unavailable(NOT_FORMED)
     // A node that has just started may not know all members yet, and would choose too few voters. The ranges of the
     // role's own key space name the stores that matter, even those that are down.
     const knowsRanges = () => clusterState().gaps?.includes(role) !== true
@@ -120,10 +120,7 @@ export class MetaKeySpace implements KeySpace {
     if (!(await this.#until(() => this.exists))) throw this.#lagging()
   }
 
-  /**
-   * Waits until the local metadata is current and includes this node's registration, which opens the gates of a new
-   * cluster. A gate that is closed after that is really closed.
-   */
+  /** Waits until the local metadata is current and includes this node's registration, which forms a new cluster. */
   async #catchUp(): Promise<void> {
     const { meta, local, self, incarnation } = this.#options
     const { revision } = await meta.query(ANY_KEY, { type: 'setting', section: KEY_SPACES_SECTION, name: this.#name })

@@ -1,8 +1,7 @@
 import { BrokerError } from '../../base/errors.ts'
 import { type Clock, within } from '../../base/time/clock.ts'
-import { type Gate, gateClosed } from '../../cluster/feature-gates.ts'
+import { type Gate, gateClosed, NOT_FORMED } from '../../cluster/feature-gates.ts'
 import {
-  exceededLimit,
   GATE_HOLD,
   type MetaObserver,
   type MetaResponse,
@@ -29,28 +28,16 @@ export interface CountLimit extends SettingLimit {
   refusal: string
 }
 
-/**
- * Changes settings atomically, and throws QUOTA_EXCEEDED if that would exceed one of the limits.
- * @param state this node's copy of the metadata, which decides while the gate `count-limits` is closed
- */
+/** Changes settings atomically, and throws QUOTA_EXCEEDED if that would exceed one of the limits. */
 export async function setWithinLimits(
   meta: Pick<MetaRanges, 'mutate'>,
-  state: MetaState,
   changes: readonly SettingChange[],
   limits: readonly CountLimit[],
 ): Promise<MetaResponse> {
-  const refusal = (index: number) => new BrokerError('QUOTA_EXCEEDED', limits[index]!.refusal)
-  if (limits.length > 0 && state.isOpen('count-limits')) {
-    const response = await meta.mutate(ANY_KEY, { type: 'set', changes, limits })
-    if (response.type === 'refused' && response.limit !== undefined) throw refusal(response.limit)
-    return response
-  }
-  const exceeded = exceededLimit(limits, changes, {
-    get: (section, name) => state.setting(section, name),
-    list: (section, prefix) => state.settingsFrom(section, prefix),
-  })
-  if (exceeded >= 0) throw refusal(exceeded)
-  return meta.mutate(ANY_KEY, { type: 'set', changes })
+  const response = await meta.mutate(ANY_KEY, { type: 'set', changes, ...(limits.length > 0 && { limits }) })
+  if (response.type === 'refused' && response.limit !== undefined)
+    throw new BrokerError('QUOTA_EXCEEDED', limits[response.limit]!.refusal)
+  return response
 }
 
 /** Reads and writes settings in the cluster metadata with compare-and-set. */
@@ -93,7 +80,7 @@ export class MetaSettings {
 
   /** Like {@link write}, but returns the revision, which is the new version of the settings, or null after a conflict. */
   async commit(kind: string, changes: readonly SettingChange[], limits: readonly CountLimit[]): Promise<number | null> {
-    const response = await setWithinLimits(this.#access.meta, this.#access.local.state, changes, limits)
+    const response = await setWithinLimits(this.#access.meta, changes, limits)
     if (response.type === 'done') {
       await this.until(() => this.state.revision >= response.revision)
       return response.revision
@@ -101,6 +88,12 @@ export class MetaSettings {
     if (response.reason === 'conflict') return null
     const code = response.reason === 'full' ? 'QUOTA_EXCEEDED' : 'UNAVAILABLE'
     throw new BrokerError(code, `Cannot store ${kind} "${changes[0]!.name}": ${response.detail}`)
+  }
+
+  /** Throws UNAVAILABLE unless the cluster has formed. It waits briefly, because that happens just after start-up. */
+  async requireFormed(problem: string): Promise<void> {
+    await this.until(() => this.state.isFormed)
+    if (!this.state.isFormed) throw new BrokerError('UNAVAILABLE', `${problem}: ${NOT_FORMED}`)
   }
 
   /** Throws UNAVAILABLE if a feature gate is closed. It waits briefly, because a new cluster opens them after start-up. */

@@ -1,6 +1,6 @@
 import { BrokerError } from '../../base/errors.ts'
 import type { Clock } from '../../base/time/clock.ts'
-import { gateClosed } from '../../cluster/feature-gates.ts'
+import { NOT_FORMED } from '../../cluster/feature-gates.ts'
 import type { RecordStore } from '../client/record-store.ts'
 import type { MetaObserver } from '../meta/index.ts'
 import type {
@@ -53,7 +53,7 @@ export class MetaRecordStore implements RecordStore {
   }
 
   get writable(): boolean {
-    return this.#options.local.state.isOpen('users')
+    return this.#options.local.state.acceptsRecords
   }
 
   get(key: RecordKey): StoredRecord | null {
@@ -78,9 +78,7 @@ export class MetaRecordStore implements RecordStore {
 
   async sync(): Promise<void> {
     const { meta, local } = this.#options
-    // During a rolling upgrade, older nodes do not understand the `records-revision` query. The feature gate `users` is
-    // enabled once all nodes do. A lagging replica may still show the gate as disabled, so catch up with the leader and
-    // check again.
+    // The caller may read `writable` next, so a replica that shows it as false catches up with the leader first.
     if (!this.writable) {
       const { revision } = await meta.query(ANY_KEY, { type: 'setting', section: 'users', name: 'users' })
       if (!(await this.#until(() => this.loaded && local.state.revision >= revision))) throw lagging()
@@ -94,13 +92,8 @@ export class MetaRecordStore implements RecordStore {
     writes: readonly RecordWrite[],
     { onConflict, countMax }: RecordWriteOptions = {},
   ): Promise<RecordWriteResult> {
-    const { state, records } = this.#options.local
     const command = { type: 'write-records', writes, skipConflicts: onConflict === 'skip' } as const
-    if (countMax === undefined) return this.#run(command)
-    if (state.isOpen('count-limits')) return this.#run({ ...command, countMax })
-    checkRecordCommand(command)
-    const preview = records.preview({ ...command, countMax })
-    return preview.isOverLimit ? preview : this.#run(command)
+    return this.#run(countMax === undefined ? command : { ...command, countMax })
   }
 
   async append(entries: readonly RecordAppend[], keep: number): Promise<void> {
@@ -109,12 +102,11 @@ export class MetaRecordStore implements RecordStore {
 
   async #run(command: RecordCommand): Promise<RecordWriteResult> {
     checkRecordCommand(command)
-    // Wait until all nodes support this command (feature gate `users`), because a replica on an older release would
-    // halt on it. Even a new cluster enables that gate only shortly after startup.
+    // A new cluster accepts records only after its first node has registered.
     if (!this.writable) await this.#until(() => this.writable || this.#options.isRegistered())
     const response = this.writable ? await this.#options.meta.mutate(ANY_KEY, command) : null
     if (response?.type !== 'done' || response.records === undefined)
-      throw gateClosed('users', 'Cannot store users, roles, tokens or bans yet')
+      throw new BrokerError('UNAVAILABLE', `Cannot store users, roles, tokens or bans yet: ${NOT_FORMED}`)
     // Wait for the local replica to apply the write. Ignore a timeout, because the write is already committed.
     await this.#reach(response.records.version)
     return response.records

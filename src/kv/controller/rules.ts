@@ -1,12 +1,5 @@
 import { MATCHING, ROLES } from '../../cluster/roles.ts'
-import {
-  besideOlderReleases,
-  checkRules,
-  type RangeView,
-  type Rules,
-  type RuleText,
-  rulesFrom,
-} from '../balance/index.ts'
+import { checkRules, type RangeView, type Rules, type RuleText, rulesFrom } from '../balance/index.ts'
 import { keySpaceRules } from '../balance/rules.ts'
 import { roleOf } from '../key-spaces.ts'
 import type { MetaState } from '../meta/index.ts'
@@ -30,7 +23,7 @@ const decoder = new TextDecoder()
  * CONFIG_INVALID if they conflict.
  */
 export function rulesOf(replication: Replication, state: MetaState): Rules {
-  return besideOlderReleases(rulesFromTexts(replication, textsOf(state)), state)
+  return rulesFromTexts(replication, textsOf(state))
 }
 
 /**

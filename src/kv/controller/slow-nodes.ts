@@ -60,7 +60,7 @@ export interface SlowNodesOptions {
   linksDown(forMs: number): string[]
   /** Whether this node is ready and not draining. */
   isServing(): boolean
-  /** Whether the feature gate is open and the balancer `slow-nodes` is on. */
+  /** Whether the balancer `slow-nodes` is on. */
   isEnabled(): boolean
   /** False if this node may not be demoted. It still reports its measurements to the others. */
   isDemotable: boolean

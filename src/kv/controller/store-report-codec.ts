@@ -31,7 +31,7 @@ export interface StoreStateReport {
   diskBytes: number
   full: boolean
   draining: boolean
-  /** Absent until the feature gate `cpu-balancing` is open. */
+  /** Absent while a node of 0.8.0 has no cluster metadata. */
   pressure?: Pressure
 }
 

@@ -1,4 +1,3 @@
-import type { Gate } from '../../cluster/feature-gates.ts'
 import type { DamageLog, ReadOptions } from './damage.ts'
 import type { CursorBounds, Family } from './families.ts'
 
@@ -60,8 +59,6 @@ export interface Engine {
   reclaim?(): void
   /** An erasure that would rewrite a whole family is only recorded until `isRequired` returns true. */
   rewriteOnlyIf?(isRequired: () => boolean): void
-  /** Lets the engine check feature gates. Until this is called, all gates count as closed. */
-  useGates?(isOpen: (gate: Gate) => boolean): void
   /** Waits for pending writes, then releases all resources. Idempotent. */
   close(): Promise<void>
 }

@@ -34,8 +34,6 @@ export interface Situation {
   keeps(field: string, from: Field, to: Field): boolean
   /** Whether an edit must wait, although no node opposes it. */
   holds?(field: string): boolean
-  /** Whether a node whose file is not known accepts this node's value of a field. */
-  accepts(node: string, field: string): boolean
 }
 
 export const NO_RECORD: FileRecord = { value: null, origins: {}, files: {}, waiting: {} }
@@ -79,11 +77,8 @@ export function decide(stored: FileRecord, situation: Situation): FileRecord {
 }
 
 /** Returns the other nodes that are not known to have this node's value of a field. */
-function dissenters({ file, others, accepts }: Situation, field: string): string[] {
-  return [...others].flatMap(([node, theirs]) => {
-    const agrees = theirs === null ? accepts(node, field) : theirs[field] === file?.[field]
-    return agrees ? [] : node
-  })
+function dissenters({ file, others }: Situation, field: string): string[] {
+  return [...others].flatMap(([node, theirs]) => (theirs !== null && theirs[field] === file?.[field] ? [] : node))
 }
 
 /** Whether a new node's file has a value that no other file has, except as an edit that still waits. */

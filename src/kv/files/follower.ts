@@ -19,7 +19,7 @@ export interface FileKind {
   /** Returns the nodes whose files count. Removed nodes are ignored. */
   nodes(key: string): Iterable<string>
   deletes(key: string, field: string, from: Field, to: Field): boolean
-  /** Without a target, the value is stored only in the {@link FileRecord}, and only once the feature gate is open. */
+  /** Without a target, the value is stored only in the {@link FileRecord}, and only once the cluster has formed. */
   target?: FileTarget
   /** Without a target: the key that is stored only after all others. */
   lastKey?: string
@@ -49,8 +49,6 @@ export interface FileTarget {
   holds?(key: string, field: string): boolean
   /** Returns what a node's file last said, if the kind's own record has that. */
   fileOf?(key: string, node: string): Fields | undefined
-  /** Whether a node is known to accept this node's value. It must be false once the feature gate is open. */
-  accepts?(key: string, node: string, field: string): boolean
 }
 
 export interface Liveness {
@@ -90,8 +88,8 @@ export class FileFollower {
   readonly #onSettled: (() => void)[] = []
   /** Null until the configuration is known, and always in a worker process. */
   #file: ReadonlyMap<string, Fields> | null = null
-  /** The first or last stored file of this process, and its result. It stands in for a record that the cluster lacks. */
-  readonly #last = new Map<string, Pick<Plan, 'file' | 'value'>>()
+  /** The first or last stored file of this process. It stands in for a record that the cluster lacks. */
+  readonly #last = new Map<string, Fields | undefined>()
   /** A refused subject is due again after a reload, or when a record of its kind changes. */
   readonly #refusals = new Map<string, { reason: string; isDue: boolean }>()
   /** Used only for a kind without a target, which can have 100,000 keys. */
@@ -132,7 +130,7 @@ export class FileFollower {
 
   /** Sets what the file says, by key. It is stored in the background. */
   replace(file: ReadonlyMap<string, Fields>): void {
-    if (this.#file === null) for (const [key, fields] of file) this.#last.set(key, { file: fields, value: null })
+    if (this.#file === null) for (const [key, fields] of file) this.#last.set(key, fields)
     this.#file = new Map(Array.from(file, ([key, fields]) => [key, defined(fields)]))
     this.#refusals.clear()
     this.#dueKeys.markAll(this.#keys())
@@ -187,11 +185,11 @@ export class FileFollower {
   }
 
   get #isActive(): boolean {
-    return this.#file !== null && (this.#kind.target !== undefined || this.#storesRecords)
+    return this.#file !== null && (this.#kind.target !== undefined || this.#isFormed)
   }
 
-  get #storesRecords(): boolean {
-    return this.#parts.meta.state.isOpen('stored-settings')
+  get #isFormed(): boolean {
+    return this.#parts.meta.state.isFormed
   }
 
   get #hasDefinitions(): boolean {
@@ -239,9 +237,9 @@ export class FileFollower {
     const isUnset = stored === null && [self, ...nodes].every((node) => fileOf(node) !== null)
     const inForce = target ? target.inForce(key) : isUnset ? {} : value
     // A first file also creates a setting that no file has had, because that undoes nothing.
-    const first = Object.fromEntries(Object.entries(last?.file ?? {}).filter(([field]) => target || field in origins))
-    const isUpgraded = !this.#storesRecords || (target !== undefined && [...kind.nodes(key)].includes(self))
-    const isRecorded = this.#storesRecords && (stored?.files[self] !== undefined || hasReported(state, name, self))
+    const first = Object.fromEntries(Object.entries(last ?? {}).filter(([field]) => target || field in origins))
+    const isUpgraded = !this.#isFormed || (target !== undefined && [...kind.nodes(key)].includes(self))
+    const isRecorded = this.#isFormed && (stored?.files[self] !== undefined || hasReported(state, name, self))
     const next = decide(
       { value: inForce, origins, files: current(files), waiting: current(waiting) },
       {
@@ -256,16 +254,13 @@ export class FileFollower {
         deletes: (field, from, to) => kind.deletes(key, field, from, to),
         keeps: (field, from, to) => target?.keeps?.(key, field, from, to) ?? false,
         holds: (field) => target?.holds?.(key, field) ?? false,
-        // A value that was in force is not stored twice, or two nodes could keep overwriting each other.
-        accepts: (node, field) =>
-          last?.value?.[field] !== file?.[field] && (target?.accepts?.(key, node, field) ?? false),
       },
     )
     const record = target && !target.recordsOrphans ? withinFiles(next) : next
     const kept = isEmpty(record.files) && isEmpty(record.value) ? null : record
     const isChanged = target !== undefined && !isDeepStrictEqual(inForce ?? {}, next.value ?? {})
     const changes: SettingChange[] = []
-    if (this.#storesRecords && (isChanged || !isDeepStrictEqual(kept, stored))) {
+    if (this.#isFormed && (isChanged || !isDeepStrictEqual(kept, stored))) {
       const [section, expected] = [sectionOf(name), state.setting(sectionOf(name), key)?.version ?? 0]
       changes.push({ section, name: key, value: kept && encodeFileRecord(kept), expected })
     }
@@ -311,7 +306,7 @@ export class FileFollower {
     if (target) for (const key of due) want(`store ${key}`, [key], () => this.#storeDefinition(key, target))
     else if (due.length > 0) want(`store ${name}`, due, () => this.#storeSettings(due))
     const isUnreported = !hasReported(meta.state, name, self) && !meta.state.gone.has(self)
-    if (due.length === 0 && this.#storesRecords && isUnreported)
+    if (due.length === 0 && this.#isFormed && isUnreported)
       wanted.set(`report ${name}`, { delayMs: 0, run: () => this.#setMarker(self, Uint8Array.of(1)) })
     const removed = [...meta.state.gone.keys()].filter((node) => hasReported(meta.state, name, node))
     for (const node of removed)
@@ -362,7 +357,7 @@ export class FileFollower {
       const plans = keys.map((key) => this.#plan(key)).filter(({ isDue }) => isDue)
       if (plans.length === 0 || this.#unwatch === null) return
       if (!(await write(plans))) return RETRY
-      for (const { key, file, value } of plans) this.#last.set(key, { file, value })
+      for (const { key, file } of plans) this.#last.set(key, file)
       return
     })
   }

@@ -207,7 +207,6 @@ export class LeasedReplica implements ReplicaWatcher {
     if (group.leads) this.#confirm(nowMs)
     this.#machine.committed(group.status().commit)
     this.#machine.tick(nowMs)
-    group.keepAwake(this.#machine.leasesOut(nowMs), 'match leases')
     this.#perform(nowMs)
   }
 

@@ -64,12 +64,4 @@ export class MatchLeader extends LeaseGrants {
     }
     return least
   }
-
-  /**
-   * True while any replica holds an unexpired lease from this leader to route publishes. Meanwhile the Raft group must
-   * keep sending heartbeats, even if it is idle.
-   */
-  held(nowMs: number): boolean {
-    return this.nextMs(nowMs) !== null
-  }
 }

@@ -104,14 +104,6 @@ export class MatchReplica<Held> {
   }
 
   /**
-   * True while a replica may still be routing publishes under a lease that this leader granted. The Raft group
-   * must then keep sending heartbeats even if it is idle.
-   */
-  leasesOut(nowMs: number): boolean {
-    return this.#leader?.held(nowMs) ?? false
-  }
-
-  /**
    * Call this when this replica becomes the Raft leader. It must then respect unexpired leases from earlier leaders,
    * which let other nodes route publishes with their copy of the subscriptions.
    * @param electedMs the current time, or -Infinity if the range has never had another replica, so that no such lease

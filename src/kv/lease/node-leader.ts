@@ -214,15 +214,6 @@ export class NodeLeader {
     return ends.length === 0 ? null : Math.min(...ends)
   }
 
-  /**
-   * True while any node serves sessions of this range, or still has the time-limited right (lease) to do so. The
-   * range's Raft group must then keep sending heartbeats even if it is idle.
-   */
-  held(nowMs: number): boolean {
-    for (const { attached } of this.#nodes.values()) if (attached) return true
-    return this.#grants.nextMs(nowMs) !== null
-  }
-
   #isFenced(host: string, incarnation: number): boolean {
     if (incarnation <= (this.#fenced.get(host) ?? -1)) return true
     const node = this.#nodes.get(host)

@@ -1,4 +1,3 @@
-import type { Gate } from '../../cluster/feature-gates.ts'
 import { compareBytes, FIRST_KEY, keyAfter } from '../engine/bytes.ts'
 import { type Damage, DamageError, type DamageLog, idOf, type ReadOptions, STRICT, VERIFY } from '../engine/damage.ts'
 import type { Batch, Bounds, Cursor, Engine, EngineStats, Family, Scan } from '../engine/engine.ts'
@@ -128,10 +127,6 @@ export class MendingEngine implements Engine {
 
   rewriteOnlyIf(isRequired: () => boolean): void {
     this.#engine.rewriteOnlyIf?.(isRequired)
-  }
-
-  useGates(isOpen: (gate: Gate) => boolean): void {
-    this.#engine.useGates?.(isOpen)
   }
 
   close(): Promise<void> {

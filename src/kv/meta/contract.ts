@@ -99,7 +99,7 @@ export type MetaCommand =
    */
   | { type: 'assign'; service: string; store: NodeId; expected: NodeId | null }
   | { type: 'created'; service: string; store: NodeId }
-  /** Changes several settings atomically. `limits` needs the feature gate `count-limits`. */
+  /** Changes several settings atomically. `limits` is absent in logs before 0.3.0. */
   | { type: 'set'; changes: readonly SettingChange[]; limits?: readonly SettingLimit[] }
   /**
    * Registers a node's new incarnation number, which it takes whenever it starts or recovers from being declared
@@ -116,8 +116,7 @@ export type MetaCommand =
   /** Completes the decommissioning of a node that has no replicas left. */
   | { type: 'gone'; host: NodeId }
   /**
-   * A command that writes a user, a role or a similar record. It must not be proposed until every node supports it
-   * (feature gate `users`).
+   * A command that writes a user, a role or a similar record. It is refused until the first node has registered.
    */
   | RecordCommand
 

@@ -1,4 +1,5 @@
 import { unreachable } from '../../base/assert.ts'
+import type { BaselineGate } from '../../cluster/baseline-gates.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { NodeId } from '../../domain/ids.ts'
 import type { Bounds, Write } from '../engine/engine.ts'
@@ -20,7 +21,7 @@ import type {
   RemovedNode,
   Setting,
 } from './contract.ts'
-import { FEWER_SCANS_GATE, isRecordCommand, META_LIMITS, RAISED_META_LIMITS } from './limits.ts'
+import { FEWER_SCANS_GATE, isRecordCommand, META_LIMITS, RAISED_META_LIMITS, RECORDS_GATE } from './limits.ts'
 import {
   clusterKey,
   GATES,
@@ -152,8 +153,8 @@ class Entry {
   }
 
   #changeRecords(command: RecordCommand): MetaResponse | RecordWriteResult {
-    if (!this.#isOpen('users')) {
-      return this.#refuse('lacks-gate', `the feature gate "users" is not open`)
+    if (!this.#isOpen(RECORDS_GATE)) {
+      return this.#refuse('lacks-gate', `the feature gate "${RECORDS_GATE}" is not open`)
     }
     const { writes, result } = applyRecordCommand(command, this.#overlay, this.#avoidsScans())
     this.#pending = writes
@@ -456,8 +457,8 @@ function query(query: MetaQuery, reader: Reader): MetaQueryResult {
  * True if the hold or an older node keeps a gate closed. In a new cluster neither does, so the gate is about to open.
  * @param except a node whose features do not count
  */
-export function isKeptClosed(state: MetaState, gate: Gate, except?: string): boolean {
-  if (state.isOpen(gate)) return false
+export function isKeptClosed(state: MetaState, gate: Gate | BaselineGate, except?: string): boolean {
+  if (state.gates.has(gate)) return false
   if (state.setting(GATE_HOLD.section, GATE_HOLD.name) !== null) return true
   return [...state.members.values()].some(({ host, features }) => host !== except && !features.includes(gate))
 }

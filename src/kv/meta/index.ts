@@ -11,6 +11,5 @@ export {
 export { checkCommand, META_LIMITS, metaCommandBytes } from './limits.ts'
 export { type MetaListener, MetaObserver } from './observer.ts'
 export { reconcileMeta } from './reconcile.ts'
-export { exceededLimit } from './setting-limits.ts'
 export type { MetaState } from './state.ts'
 export { MetaWatch } from './watch.ts'

@@ -32,6 +32,9 @@ export const RAISED_META_LIMITS = {
   settingsMax: 500_000,
 } as const
 
+/** Record commands are refused until this gate is open. */
+export const RECORDS_GATE = 'users'
+
 /** Once this gate is open, commands skip scans that earlier releases made, and a section with a limit has stored totals. */
 export const FEWER_SCANS_GATE = 'tenant-lifecycle'
 

@@ -1,7 +1,7 @@
 import type { Setting, SettingChange, SettingLimit } from './contract.ts'
 import type { SettingTotals } from './schema.ts'
 
-/** The stored settings, as the state machine or a node's copy sees them. */
+/** The stored settings, as the state machine sees them. */
 export interface SettingsView {
   get(section: string, name: string): Setting | null
   list(section: string, prefix: string): Iterable<Setting>

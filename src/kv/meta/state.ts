@@ -1,8 +1,10 @@
 import { unreachable } from '../../base/assert.ts'
 import { SortedMap } from '../../base/collections/sorted-map.ts'
 import { compareUtf16 } from '../../base/collections/top-k.ts'
+import { BASELINE_GATES } from '../../cluster/baseline-gates.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { ClusterRecord, MetaChange, MetaMember, Origin, RemovedNode, Setting } from './contract.ts'
+import { RECORDS_GATE } from './limits.ts'
 
 /** An in-memory copy of the cluster metadata at one revision. */
 export class MetaState {
@@ -15,6 +17,7 @@ export class MetaState {
   readonly members = new Map<string, MetaMember>()
   readonly gone = new Map<string, RemovedNode>()
   readonly #changeCounts = new Map<string, number>()
+  #isFormed = false
 
   apply(change: MetaChange): void {
     switch (change.type) {
@@ -59,6 +62,19 @@ export class MetaState {
   /** Returns how often a section has changed in this copy, so that a cache can outlast changes to other sections. */
   changeCount(section: string): number {
     return this.#changeCounts.get(section) ?? 0
+  }
+
+  /**
+   * True once all baseline gates are open. It is false on a new node until the metadata arrives, in a new cluster until the
+   * first node has registered, and during an upgrade from a release before 0.8.0.
+   */
+  get isFormed(): boolean {
+    return (this.#isFormed ||= BASELINE_GATES.every((gate) => this.gates.has(gate)))
+  }
+
+  /** Whether the state machine accepts record commands. An operator can thus sign in to finish an upgrade. */
+  get acceptsRecords(): boolean {
+    return this.gates.has(RECORDS_GATE)
   }
 
   isOpen(gate: Gate): boolean {

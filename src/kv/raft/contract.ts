@@ -273,7 +273,7 @@ export type Input =
   | { type: 'committed'; index: number; term: number }
   /**
    * Sets whether the Raft leader must keep sending heartbeats even when the group is idle. That is needed during a
-   * range merge, and while a lease that the leader has granted is still valid.
+   * range merge.
    */
   | { type: 'lease'; held: boolean }
 

@@ -1,4 +1,4 @@
-/** What the key spaces share of the command `remove-tenant` (feature gate `tenant-lifecycle`). */
+/** What the key spaces share of the command `remove-tenant` (since 0.6.0). */
 import { compareBytes, earlierEnd, laterStart } from '../engine/bytes.ts'
 import type { Bounds, Span, Write } from '../engine/engine.ts'
 import type { MutateContext, Mutation, Reader } from './coprocessor.ts'

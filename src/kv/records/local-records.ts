@@ -2,16 +2,13 @@ import { BrokerError } from '../../base/errors.ts'
 import type { Write } from '../engine/engine.ts'
 import { getMany } from '../range/boundary.ts'
 import type { Reader } from '../range/coprocessor.ts'
-import { applyRecordCommand } from './apply.ts'
 import type {
-  RecordCommand,
   RecordKey,
   RecordListener,
   RecordPage,
   RecordReader,
   RecordScan,
   RecordTable,
-  RecordWriteResult,
   StoredRecord,
 } from './contract.ts'
 import { scanRecords } from './scan.ts'
@@ -53,11 +50,6 @@ export class LocalRecords implements RecordReader {
 
   count(table: RecordTable, tenant?: string): number {
     return readNumber(this.#open(), countKey(table, tenant))
-  }
-
-  /** Returns the result that a command would have on this replica, and writes nothing. */
-  preview(command: RecordCommand): RecordWriteResult {
-    return applyRecordCommand(command, this.#open()).result
   }
 
   watch(listener: RecordListener): () => void {

@@ -1,7 +1,6 @@
 import type { Logger } from '../../base/logging.ts'
 import type { QueueingDelay } from '../../base/scheduling/queueing-delay.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
-import type { Gate } from '../../cluster/feature-gates.ts'
 import type { ClientLimits } from '../client/routed-client.ts'
 import type { Engine } from '../engine/engine.ts'
 import type { RaftLimits } from '../raft/index.ts'
@@ -57,8 +56,6 @@ export interface StoreOptions {
    * those stores that share a range with it.
    */
   stores?: () => readonly string[]
-  /** Whether all nodes of the cluster support the named feature. By default none is supported. */
-  isOpen?: (gate: Gate) => boolean
   /** Whether a store's learners are only read caches, as on a worker. They never count in a dispute. Default: none is. */
   isCache?: (store: string) => boolean
   /** The time between the starts of two passes of the periodic scrub. Default: there is none. */

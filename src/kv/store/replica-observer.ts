@@ -15,7 +15,7 @@ import type { StoreHeartbeats } from './store-heartbeats.ts'
 export interface WatchedReplica {
   readonly id: string
   readonly group: RaftGroup
-  readonly heartbeats: Pick<StoreHeartbeats, 'isEnabled' | 'confirmAll' | 'uniqueNumber'>
+  readonly heartbeats: Pick<StoreHeartbeats, 'confirmAll' | 'uniqueNumber'>
   readonly range: {
     /** The range descriptor that clients currently see. */
     readonly descriptor: RangeDescriptor

@@ -46,10 +46,6 @@ export interface StoreContext {
   readonly scrubBudget: ScrubBudget
   /** See `StoreOptions.isCache`. */
   isCache(store: string): boolean
-  /** True beside releases without the scrub's packets. Each replica then only reads its own data. */
-  scrubsAlone(): boolean
-  /** False beside releases in which only the leader sends its checksum. */
-  allSendChecksums(): boolean
   /** Called when the local replica of a range has halted, because its checksum differs from the majority's. */
   outvoted(range: string): void
 }
@@ -66,8 +62,6 @@ export interface ReplicaOpenListener {
 export class StoreState {
   phase: 'open' | 'closing' | 'closed' | 'failed' = 'open'
   failure: BrokerError | null = null
-  /** A peer that scrubs proves that the scrub's feature gate is open, even if this node's record of that is damaged. */
-  hasScrubbingPeer = false
   readonly #storeId: string
 
   constructor(storeId: string) {

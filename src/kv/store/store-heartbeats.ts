@@ -1,5 +1,4 @@
 import type { Clock, Random } from '../../base/time/clock.ts'
-import type { Gate } from '../../cluster/feature-gates.ts'
 import type { ReplicaHandle } from './replica/replica-handle.ts'
 import type { RunQueue } from './run-queue.ts'
 import type { PacketOutbox } from './transport/outbox.ts'
@@ -19,7 +18,6 @@ export interface StoreHeartbeatsParts {
   registry: { replicas(): Iterable<ReplicaHandle> }
   outbox: PacketOutbox
   runQueue: RunQueue
-  isOpen(gate: Gate): boolean
 }
 
 /** The latest response of another store. */
@@ -77,16 +75,12 @@ export class StoreHeartbeats {
     this.#parts = parts
   }
 
-  get isEnabled(): boolean {
-    return this.#parts.isOpen('store-heartbeats')
-  }
-
   /** Calls `done` with true once a quorum is known to have been in this leader's term after this call. */
   confirm(replica: ReplicaHandle, done: (leads: boolean) => void): void {
     const { group } = replica
     if (!group.leads) return done(false)
     if (group.singleVoter && group.established) return done(true)
-    if (!this.isEnabled || !group.established || group.config.outgoing.length > 0) return this.#askRaft(replica, done)
+    if (!group.established || group.config.outgoing.length > 0) return this.#askRaft(replica, done)
     const { term } = group
     const supports = () => (group.leads && group.term === term ? [this.#supportOf(replica)] : null)
     this.#request(replica, otherVoters(replica), supports, (leads) => done(leads && group.term === term))

@@ -49,15 +49,7 @@ export class StoreLoop implements BatchListener {
   readonly #idle: (() => void)[] = []
 
   constructor(options: StoreOptions) {
-    const {
-      storeId,
-      engine,
-      clock,
-      random,
-      log,
-      snapshotBytesPerSecond: bytesPerSecond,
-      isOpen = () => false,
-    } = options
+    const { storeId, engine, clock, random, log, snapshotBytesPerSecond: bytesPerSecond } = options
     const { defer = (callback) => void setImmediate(callback), send = () => {}, stores = () => [] } = options
     const runQueue = new RunQueue(defer, () => this.#iterate())
     const outbox = new PacketOutbox(send)
@@ -73,8 +65,6 @@ export class StoreLoop implements BatchListener {
       limits: { ...STORE_LIMITS, ...options.limits },
       streamLimits: options.streamLimits ?? {},
       raftLimits: options.raftLimits ?? {},
-      scrubsAlone: () => !isOpen('scrub') && !this.#state.hasScrubbingPeer,
-      allSendChecksums: () => isOpen('checksum-majority'),
       outvoted: (range) => this.#onDamaged(range),
       repair: options.repair,
       lossy: options.lossy ?? false,
@@ -88,7 +78,7 @@ export class StoreLoop implements BatchListener {
       runQueue,
       batches: this.#batches,
       outbox,
-      heartbeats: new StoreHeartbeats({ clock, random, registry, outbox, runQueue, isOpen }),
+      heartbeats: new StoreHeartbeats({ clock, random, registry, outbox, runQueue }),
       snapshots: new Snapshots({ engine, log, clock, registry, outbox, runQueue, bytesPerSecond }),
       merges: new MergeLoop({ storeId, clock, registry, outbox, runQueue, stores }),
       freeSpace: new FreeSpaceMonitor(options),

@@ -6,7 +6,7 @@
  * A batch is a header followed by four types of record. A `topic` record describes a topic once per batch, from bytes
  * that are cached with the topic's routes. Later records refer to it by number, counted from 0 in order of appearance.
  * A `message` record holds one message. A `packets` record holds consecutive QoS 0 PUBLISH packets, copied as they
- * arrived. An `identity` record belongs to the `message` record after it (feature gate `repeat-filter`).
+ * arrived. An `identity` record belongs to the `message` record after it (since 0.7.0).
  *
  *     batch   = format u8 | 0 u8 | sender's incarnation f64 | record ...
  *     topic   = 1 u8 | length u32 | block

@@ -50,7 +50,6 @@ export interface ForwarderOptions {
   incarnation: number
   table: LocalTable
   settings?: ReceiverParts['settings']
-  isOpen?: ReceiverParts['isOpen']
   fences?: ReceiverParts['fences']
   /**
    * Returns a handle to the cached list of a topic's subscribers. Its `alive` field turns false when a matching
@@ -101,7 +100,6 @@ export class Forwarder implements OtherNodes, MetricSource {
       node: peers.node,
       table,
       settings,
-      isOpen: options.isOpen,
       fences: options.fences,
       matchOf,
       nowMs: () => clock.now(),

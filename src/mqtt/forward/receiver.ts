@@ -8,7 +8,6 @@
 import { unpooled } from '../../base/bytes/unpooled.ts'
 import { slotCapacity, weigh } from '../../base/collections/capacity.ts'
 import { hlcToMs } from '../../base/time/hlc.ts'
-import type { Gate } from '../../cluster/feature-gates.ts'
 import type { TopicEntry } from '../../dist/index.ts'
 import { orderOf } from '../../domain/group-order.ts'
 import type { TenantId } from '../../domain/ids.ts'
@@ -44,7 +43,7 @@ const QOS0_PUBLISH = PACKET.PUBLISH << 4
 
 /**
  * The outcome that a node reports for each shared subscription message forwarded to it: delivered, no member with
- * capacity, no member on this node, none that may receive it, or none that accepts its size (feature gate `key-handover`).
+ * capacity, no member on this node, none that may receive it, or none that accepts its size (since 0.5.0).
  */
 export const OUTCOME = { taken: 0, full: 1, absent: 2, denied: 3, tooLarge: 4 } as const
 
@@ -55,7 +54,6 @@ export interface ReceiverParts {
   table: LocalTable
   /** Without it, only `$oshare` groups are ordered. */
   settings?: Pick<SettingsSource, 'of'> | undefined
-  isOpen?: ((gate: Gate) => boolean) | undefined
   /** Whether a node has missed a tenant's deletion. Its messages are then the former customer's, and are discarded. */
   fences?: { has(node: string, tenant: TenantId): boolean } | undefined
   /**
@@ -297,7 +295,7 @@ export class Receiver {
     const settings = this.#parts.settings?.of(topic.tenant)
     const declined = declinedByAll(local, publication)
     if (declined === 'not-authorized') return OUTCOME.denied
-    if (declined === 'too-large' && this.#parts.isOpen?.('key-handover')) return OUTCOME.tooLarge
+    if (declined === 'too-large') return OUTCOME.tooLarge
     const orderBy = orderOf({ group: group!.name, ordered: local.ordered }, settings ?? NO_ORDER)
     const chosen = pickAllowedMember(local, publication, ignoreCapacity, orderBy)
     if (chosen === null) return OUTCOME.full

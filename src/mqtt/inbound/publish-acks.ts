@@ -273,7 +273,7 @@ export class PublishAcks {
     const { session, traffic } = this.#client
     const readAtMs = session.lastInputAtMs
     if (this.#pendingPublishes === 0 && Math.abs(readAtMs - this.#settledMs) >= BURST_GAP_MS) {
-      this.#isBurstNew = this.#deps.inbox.acceptsQueueUpkeep === true
+      this.#isBurstNew = true
       this.#burstPosition = this.nextPosition - 1
     }
     this.#pendingPublishes++

@@ -381,14 +381,14 @@ async function keepAllowed(
   return subscriptions.filter(({ filter }) => !filters.includes(filter))
 }
 
-/** Whether a connection of this client must be recorded as online. */
+/** Whether a connection of this client must be recorded as online. A node that has not reached its cluster records none. */
 export function needsPresence(
-  { inbox, presenceClients }: Dependencies<'inbox' | 'presenceClients'>,
+  { exclusions, presenceClients }: Dependencies<'exclusions' | 'presenceClients'>,
   tenant: TenantId,
   settings: TenantSettings,
   clientId: string,
 ): boolean {
-  return presenceClients.records(tenant, settings, clientId) && inbox.recordsPresence
+  return presenceClients.records(tenant, settings, clientId) && !exclusions.lacksMetadata
 }
 
 /** Whether the session must be kept in the replicated session store, because it has an expiry interval or a will. */

@@ -17,14 +17,14 @@ const STORED = ['queueMessagesMax', 'queueBytesMax', 'queueDropPolicy'] as const
  * @param atMs the time up to which the client's settings are known to be current
  */
 export function sessionLimitsOf(
-  { auth, inbox }: Dependencies<'auth' | 'inbox'>,
+  { auth }: Dependencies<'auth'>,
   { session, socket }: ClientInfo,
   atMs: number,
 ): InboxLimits {
   const limits = queueLimitsOf(session.settings!)
   const { expirySeconds, cleanStart } = session.agreement!
   // The origin also names the provider of the session's user. A resumed session holds messages even without an expiry.
-  if (inbox.acceptsQueueUpkeep && (expirySeconds > 0 || !cleanStart))
+  if (expirySeconds > 0 || !cleanStart)
     limits.origin = { source: auth.offlineLimits?.sourceOf(socket.listener, session.identity!) ?? '', atMs }
   return limits
 }
@@ -43,7 +43,6 @@ export class QueueLimitUpdates {
   check(client: ClientInfo, before: TenantSettings): void {
     const now = client.session.settings!
     if (now === before || !client.persistent || STORED.every((name) => before[name] === now[name])) return
-    if (!this.#deps.inbox.acceptsQueueLimits) return
     this.#waiting.add(client)
     if (this.#inFlight < IN_FLIGHT_MAX) void this.#run()
   }

@@ -1,6 +1,5 @@
 import type { Clock } from '../../base/time/clock.ts'
 import { hlcToMs } from '../../base/time/hlc.ts'
-import type { Gate } from '../../cluster/feature-gates.ts'
 import type { TenantId } from '../../domain/ids.ts'
 import type { Message } from '../../domain/message.ts'
 import { HOLD_MS } from '../../kv/client/client.ts'
@@ -36,7 +35,6 @@ export interface LiveBarrierCluster extends OtherNodes {
   incarnation: number
   /** Like `watchAlive`, but also lists the nodes without the `mqtt` role that publish wills. */
   watchPublishers: OtherNodes['watchAlive']
-  isOpen(gate: Gate): boolean
   /** Calls `done` when the messages that were forwarded to the node so far have arrived there. */
   whenArrived(node: string, done: () => void): void
 }
@@ -88,9 +86,8 @@ export class LiveBarrier {
     const keys = [`${kind}/${tenant}`]
     if (kind === 'persistent' && recent.some((message) => this.#isBroadcast(tenant, message)))
       keys.push(`broadcast/${tenant}`)
-    const remote = this.#cluster?.isOpen('retained-order') ? this.#remote : undefined
     const waits = keys.flatMap((key) =>
-      [this.#toSessions.ended(key as TenantId) ?? [], remote?.ended(key) ?? []].flat(),
+      [this.#toSessions.ended(key as TenantId) ?? [], this.#remote?.ended(key) ?? []].flat(),
     )
     return waits.length === 0 ? null : Promise.all(waits)
   }

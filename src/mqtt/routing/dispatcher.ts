@@ -13,7 +13,6 @@ import { deliverLocal } from './clean/deliver.ts'
 import type { Fanout } from './lookup/fanout.ts'
 import { fanoutExcess } from './lookup/fanout-limits.ts'
 import type { Topics } from './lookup/topics.ts'
-import { identify } from './older-releases.ts'
 import { ORIGINS, type Origin } from './origins.ts'
 import { Publication, type PublicationSource } from './publication.ts'
 import {
@@ -227,13 +226,14 @@ export class Dispatcher {
   ): void {
     const fanout = this.#topics.fanout(entry)
     const { dedup } = completion
-    if (dedup !== null) identify(publication, dedup, this.#parts.inbox.filtersRepeats === true)
-    if (!dedup?.repeated) this.#stage.tap?.observe(tenant, publication.topic, publication)
-    if (!publication.isForQueuesOnly) {
-      deliverLocal(publication, fanout, completion)
-      this.#sendToNodes(publication, fanout, completion)
-      for (const route of entry.plugins) this.#toSubBroker(tenant, publication, route, completion)
+    if (dedup !== null && !dedup.isState) {
+      const { publisher, number, floor = 0, repeated, isTakenOver = false } = dedup
+      publication.identity = { publisher, number, floor, mayBeRepeat: repeated || isTakenOver }
     }
+    if (!dedup?.repeated) this.#stage.tap?.observe(tenant, publication.topic, publication)
+    deliverLocal(publication, fanout, completion)
+    this.#sendToNodes(publication, fanout, completion)
+    for (const route of entry.plugins) this.#toSubBroker(tenant, publication, route, completion)
     completion.matched += fanout.localCount + fanout.remotes.length
     if (skipsQueues) completion.isPartial = true
     if (publication.retain && mayRetain) this.#retain(tenant, publication, completion)

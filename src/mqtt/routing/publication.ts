@@ -76,8 +76,6 @@ export class Publication implements PublicationSource {
   redirected = false
   /** Set if the message may be published again, so that the `RepeatFilter` of each subscriber's process can drop it. */
   identity: RoutedIdentity | null = null
-  /** True for a repeat that an older node could not recognize: see `older-releases.ts`. */
-  isForQueuesOnly = false
   readonly #templates = [new Template(), new Template(), new Template(), new Template()]
   #message: Message | null = null
   /** The reused buffer for the topic of a message that did not arrive as a packet. */
@@ -234,7 +232,6 @@ export class Publication implements PublicationSource {
     this.timestamp = timestamp
     this.redirected = false
     this.identity = null
-    this.isForQueuesOnly = false
     this.withdrawEarlyMs = 0
     this.#message = null
     for (let i = 0; i < 4; i++) this.#templates[i]!.valid = false

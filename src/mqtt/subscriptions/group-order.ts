@@ -10,7 +10,7 @@ export function withGroupOrder(
   group: GroupKey,
   { session }: Pick<ClientInfo, 'session'>,
   sender: Pick<ClientSender, 'dropped' | 'mayReceive' | 'reportDenied' | 'worker'>,
-  inbox: Pick<Inbox, 'acceptsSubscriptionSettings' | 'declared'>,
+  inbox: Pick<Inbox, 'declared'>,
 ): FeedOptions {
   const declared = () => inbox.declared.of(group.tenant, group)
   const isOrdered = () => keepsOrder(group, session.settings!, declared())
@@ -23,7 +23,7 @@ export function withGroupOrder(
       return sender.worker
     },
     get isListedOrdered() {
-      return !group.ordered && isOrdered() && inbox.acceptsSubscriptionSettings === true
+      return !group.ordered && isOrdered()
     },
     get orderBy() {
       return orderOf(group, session.settings!, declared()) ?? BY_PUBLISHER

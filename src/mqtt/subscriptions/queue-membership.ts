@@ -110,8 +110,7 @@ export class QueueMembership {
   }
 
   get #managesQueue(): boolean {
-    const { transientQueues, declared } = this.#deps.inbox
-    return transientQueues !== undefined && declared.of(this.#group.tenant, this.#group) === undefined
+    return this.#deps.inbox.declared.of(this.#group.tenant, this.#group) === undefined
   }
 
   /** Takes the next step towards an open feed of a routed queue. */
@@ -161,7 +160,6 @@ export class QueueMembership {
     const { session } = this.#client
     const { outbound, outputBytesMax } = this.#sender
     const { inbox, routes, nextConnectionId } = this.#deps
-    if (!inbox.acceptsTransientMembers) return this.#retry()
     const group = this.#group
     const options = {
       credit: Math.min(session.agreement!.clientReceiveMaximum, FEED_CREDIT_MAX),

@@ -181,7 +181,7 @@ export class SessionRoutes {
 
   /** Creates the queue of an ordered group for its clean members, and returns its incarnation. It has no route yet. */
   createGroupQueue(group: GroupKey): Promise<number> {
-    return this.#inbox.transientQueues!.create(group, groupLimitsOf(this.#settings.of(group.tenant)))
+    return this.#inbox.transientQueues.create(group, groupLimitsOf(this.#settings.of(group.tenant)))
   }
 
   addGroupQueue(group: GroupKey, incarnation: number): Promise<void> {
@@ -190,7 +190,7 @@ export class SessionRoutes {
 
   /** Ends a queue that has no member. If this fails, the queue's range ends it later. */
   async endUnusedGroupQueue(group: GroupKey): Promise<void> {
-    const ended = await this.#inbox.transientQueues?.endIfUnused(group).catch(() => null)
+    const ended = await this.#inbox.transientQueues.endIfUnused(group).catch(() => null)
     if (typeof ended === 'number') this.removeGroupQueue(group, ended)
   }
 

@@ -38,10 +38,6 @@ export const STREAM_SUBSCRIPTIONS_MAX = 16
 const QUOTED_MAX = 64
 /** How far ahead a persistent session's `stream-offset` may be, because the client's clock may be fast. */
 const OFFSET_AHEAD_MS_MAX = 5_000
-const PREFIX_NOT_AVAILABLE: StreamRefusal = {
-  refusal: REASON.IMPLEMENTATION_SPECIFIC_ERROR,
-  reason: 'The option ";prefix" is not available until every node is upgraded (feature gate "stream-prefix")',
-}
 
 export type StreamRequestDependencies = Dependencies<'clock' | 'streams'>
 
@@ -87,7 +83,7 @@ export async function locateStream(
 ): Promise<StreamPosition | StreamRefusal> {
   const malformed = checkSyntax(request.filter)
   if (malformed !== null) return malformed
-  const { name, options } = parseStreamFilter(request.filter)!
+  const { name } = parseStreamFilter(request.filter)!
   try {
     await requireCivilSettled(deps.clock)
   } catch (error) {
@@ -99,7 +95,6 @@ export async function locateStream(
     const stream = await findStream(deps, tenant, name)
     if ('refusal' in stream) return stream
     if (known !== null) return known
-    if (options.length > 0 && !deps.streams!.catalog.allowsPrefix) return PREFIX_NOT_AVAILABLE
     return await deps.streams!.readers.locate(stream, from)
   } catch (error) {
     // The partitions of a stream that is being created or deleted may be missing. A retry finds out which it was.
@@ -146,11 +141,7 @@ async function findStream(
   tenant: TenantId,
   name: string,
 ): Promise<Stream | StreamRefusal> {
-  const stream = (await streams?.catalog.find(tenant, name)) ?? null
-  if (stream !== null) return stream
-  if (streams?.catalog.isEnabled) return invalid(`Stream "${name}" does not exist`)
-  const reason = 'Streams are not available until every node is upgraded (feature gate "streams")'
-  return { refusal: REASON.IMPLEMENTATION_SPECIFIC_ERROR, reason }
+  return (await streams?.catalog.find(tenant, name)) ?? invalid(`Stream "${name}" does not exist`)
 }
 
 function checkSyntax(subscription: string): StreamRefusal | null {

@@ -1,10 +1,9 @@
-import { gatesOfRelease } from '../../cluster/feature-gates.ts'
+import { BASELINE_GATES, type BaselineGate } from '../../cluster/baseline-gates.ts'
 import { OLDEST_PEER } from '../../cluster/oldest-peer.ts'
 import type { StorageParts } from '../../features/node-parts.ts'
 import { GATE_HOLD, isKeptClosed, type MetaState } from '../../kv/meta/index.ts'
 import type { Barrier } from '../../mqtt/index.ts'
 
-const BASELINE_GATES = gatesOfRelease('0.8.0')
 const SOURCE = 'baseline'
 const NAMES_SHOWN_MAX = 10
 
@@ -15,7 +14,7 @@ const NAMES_SHOWN_MAX = 10
  */
 export class Baseline {
   readonly #parts: StorageParts
-  readonly #gates: typeof BASELINE_GATES
+  readonly #gates: readonly BaselineGate[]
   #prepare: (() => Promise<void>) | null = null
   #preparing: Promise<void> | null = null
   readonly #unfollow: () => void

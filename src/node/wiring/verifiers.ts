@@ -16,7 +16,6 @@ export async function startVerifiers({
     secrets: config.cluster.secret,
     isEnabled: config.plugins.storeVerifiers,
     deletes: context.worker === undefined,
-    isGateOpen: () => ranges.isOpen('password-verifiers'),
     clock,
     log: context.log,
   })

@@ -17,14 +17,14 @@ const ADMIN_FIELDS = {
   /** Deletes one expired retained message or tombstone, identified by its entry in the expiry index. */
   expire: { deadlineMs: VARINT, key: SLICED_BYTES },
   rebuild: {},
-  /** Restores one retained message from a backup (feature gate `backup`). */
+  /** Restores one retained message from a backup (since early 0.2.0). */
   restore: {
     key: SLICED_BYTES,
     slot: checked(SLICED_BYTES, readSlot),
     /** If true, the message overwrites a different retained message on the same topic, even if that one is newer. */
     replace: BOOLEAN,
   },
-  /** Deletes some of a tenant's slots, from the key `from` on (feature gate `tenant-lifecycle`). */
+  /** Deletes some of a tenant's slots, from the key `from` on (since 0.6.0). */
   'remove-tenant': { from: SLICED_BYTES },
 }
 
@@ -36,7 +36,7 @@ export type ExpireCommand = Extract<AdminCommand, { type: 'expire' }>
 export type RestoreCommand = Extract<AdminCommand, { type: 'restore' }>
 export type RemoveTenantCommand = Extract<AdminCommand, { type: 'remove-tenant' }>
 
-/** A command on a rule's last value. It may be used only once the feature gate `changed-memory` is open. */
+/** A command on a rule's last value. */
 export interface LastValueCommand {
   type: 'last-value'
   key: Uint8Array

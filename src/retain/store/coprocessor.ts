@@ -149,7 +149,7 @@ function clampTimestamps(commands: readonly RetainCommand[], nowMs: number): rea
 }
 
 /**
- * Whether a slot holds a state that the broker wrote. No such slot exists before the feature gate `presence` is open, so
+ * Whether a slot holds a state that the broker wrote. No such slot exists before late 0.2.0, so
  * replicas of earlier releases, where clients can use these topics, decide alike.
  */
 function holdsPresence(key: Uint8Array, slot: Uint8Array): boolean {

@@ -13,8 +13,8 @@ export interface Header {
   /** The id of the cluster that was backed up. Absent in a salvaged or imported backup, and in one of an earlier release. */
   cluster: string | null
   /**
-   * When the backup began by the cluster's own clock, as Unix time in ms. Absent before the feature gate
-   * `backup-origins`, and in a salvaged or imported backup.
+   * When the backup began by the cluster's own clock, as Unix time in ms. Absent before
+   * 0.7.0, and in a salvaged or imported backup.
    */
   clusterTimeMs: number | null
 }
@@ -92,7 +92,7 @@ export interface Row {
   value: Uint8Array
   /**
    * For a user that `firstUser` has named: true if the file gave it its password, and false if a command did. Absent if
-   * that is unknown, as before the feature gate `backup-origins`.
+   * that is unknown, as before 0.7.0.
    */
   hasPasswordOfFile: boolean | null
 }

@@ -1,6 +1,6 @@
 // Generated from proto/flockmq/inbox/v1/inbox_store.proto by `npm run proto`. Do not edit.
 
-/** The fields of a command that follow its fixed layout (feature gate `job-rules`). */
+/** The fields of a command that follow its fixed layout (since 0.6.0). */
 export interface CommandExtension {
   /** In `declare`: the group requires acknowledgements. */
   requireAcks: boolean
@@ -16,12 +16,12 @@ export interface CommandExtension {
   keepsAssigned: boolean
   /**
    * In `begin-pause`: how long ago the failed delivery was sent.
-   * In `detach`: how much of the delay of a will has passed (feature gate `publisher-queues`).
+   * In `detach`: how much of the delay of a will has passed (since 0.8.0).
    */
   ageMs: number
-  /** In `member-fail`: a job that the pause keeps from becoming a dead letter steps aside (feature gate `aside-jobs`). */
+  /** In `member-fail`: a job that the pause keeps from becoming a dead letter steps aside (since 0.7.0). */
   stepsAside: boolean
-  /** In `declare`: the group has no pause between dead letters (feature gate `aside-jobs`). */
+  /** In `declare`: the group has no pause between dead letters (since 0.7.0). */
   skipsPause: boolean
   /** In `restore`: a group's jobs take their former places in its queue. */
   keepsPlaces: boolean
@@ -31,9 +31,9 @@ export interface CommandExtension {
   purgeUpTo: number | null
   /** In `restore`: the auth provider of the session's user (feature gate `session-providers`). */
   provider: string | null
-  /** In `receive-digest`: the message's sound digest (feature gate `publisher-queues`). */
+  /** In `receive-digest`: the message's sound digest (since 0.8.0). */
   soundDigest: number | null
-  /** In `detach`: the entries after this one were not sent, except for retained messages (feature gate `publisher-queues`). */
+  /** In `detach`: the entries after this one were not sent, except for retained messages (since 0.8.0). */
   overtakenAfter: number | null
   /** In `insert`: the size at which the queue stops, because disk space is short (feature gate `space-ceiling`). */
   ceilingBytes: number | null
@@ -49,13 +49,13 @@ export interface LiftExpiry {
   expirySeconds: number
 }
 
-/** The command `mark-routed` (feature gate `publisher-queues`). */
+/** The command `mark-routed` (since 0.8.0). */
 export interface MarkRouted {
   /** The publish numbers of the QoS 2 publishes that were routed completely. */
   numbers: readonly number[]
 }
 
-/** The fields that follow the fixed layout of a pending subscription (feature gate `publisher-queues`). */
+/** The fields that follow the fixed layout of a pending subscription (since 0.8.0). */
 export interface SubscriptionExtension {
   /** In the command `subscribe`: the Retain Handling of the request. */
   retainHandling: number | null
@@ -71,7 +71,7 @@ export interface SubscriptionExtension {
   qos0SentUpTo: string | null
 }
 
-/** The command `note-progress` (feature gate `publisher-queues`). */
+/** The command `note-progress` (since 0.8.0). */
 export interface NoteProgress {
   /** The pending subscriptions for which the closing connection has sent retained messages. */
   filters: readonly FilterProgress[]
@@ -97,7 +97,7 @@ export interface RetainedRun {
   lastSequence: number | null
 }
 
-/** The fields of a group's record that follow its fixed layout (feature gate `job-rules`). Each partition has its own. */
+/** The fields of a group's record that follow its fixed layout (since 0.6.0). Each partition has its own. */
 export interface GroupExtension {
   /** The group sends every message at QoS 1. */
   requireAcks: boolean
@@ -111,7 +111,7 @@ export interface GroupExtension {
   pauseMs: number
   /** The time at which that pause ends, or that of the first success since it began. */
   pausedUntilMs: number
-  /** The group has no pause between dead letters. This field and the next two need the feature gate `aside-jobs`. */
+  /** The group has no pause between dead letters. This field and the next two exist since 0.7.0. */
   skipsPause: boolean
   /** The jobs that have stepped aside, in the order of their latest failures. */
   aside: readonly AsideJob[]
@@ -126,7 +126,7 @@ export interface GroupExtension {
   deadLettersFrom: number
 }
 
-/** A job that has used up its attempts during a pause between dead letters (feature gate `aside-jobs`). */
+/** A job that has used up its attempts during a pause between dead letters (since 0.7.0). */
 export interface AsideJob {
   sequence: number
   keyHash: number | null

@@ -7,8 +7,8 @@ import { isStateful } from '../../cluster/roles.ts'
 import type { UnderlayPort } from '../../cluster/underlay/index.ts'
 import type { NodeId } from '../../domain/ids.ts'
 import { KEY_SPACE_RULES } from '../../kv/balance/rules.ts'
-import type { Limit, PeerConfigurations } from '../../kv/catalog/configured.ts'
 import type { Replication } from '../../kv/controller/rules.ts'
+import type { Liveness } from '../../kv/files/follower.ts'
 import { fileRecord } from '../../kv/files/records.ts'
 import type { MetaObserver } from '../../kv/meta/index.ts'
 import type { SettingsSource } from '../../tenant/index.ts'
@@ -44,7 +44,7 @@ interface Reporter {
 }
 
 /** Gossips this node's settings, and holds those of all nodes, to report differences. Until values are stored, they also protect data. */
-export class ClusterSettings implements MetricSource, PeerConfigurations {
+export class ClusterSettings implements MetricSource, Liveness {
   readonly #options: ClusterSettingsOptions
   readonly #nodes = new Map<NodeId, Reporter>()
   readonly #listeners = new Set<() => void>()
@@ -133,16 +133,6 @@ export class ClusterSettings implements MetricSource, PeerConfigurations {
     const { underlay } = this.#options
     const state = node === underlay.self.id ? 'alive' : underlay.member(node as NodeId)?.state
     return state !== 'alive' && state !== 'suspect'
-  }
-
-  allows(node: NodeId, key: string, limit: Limit): boolean {
-    if (node === this.#options.underlay.self.id || this.#isRemoved(node)) return true
-    const reporter = this.#nodes.get(node)
-    if (!reporter?.isCurrent) return false
-    const value = reporter.report.values[key]
-    if (typeof value === 'number' && typeof limit === 'number') return value <= limit
-    // A file without the definition reports no value. One that omits the limit reports 'not set', and needs the stored one.
-    return value === undefined || String(value) === String(limit)
   }
 
   /** Keeps `settings` supplied with the tenant settings of the other nodes that serve clients. */

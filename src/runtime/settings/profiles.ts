@@ -64,7 +64,7 @@ export class ProfileWriter {
   async #update(): Promise<boolean> {
     const { self, profile, meta, local, log } = this.#options
     const { state } = local
-    if (!state.isOpen('member-profiles') || !state.members.has(self)) return false
+    if (!state.members.has(self)) return false
     const value = encodeProfile(profile())
     const stored = state.setting(SECTION, self)
     if (stored !== null && Buffer.compare(stored.value, value) === 0) return false

@@ -4,7 +4,7 @@ import type { TenantId } from '../../domain/ids.ts'
 import type { MetaObserver, Setting } from '../../kv/meta/index.ts'
 import type { TenantSettings } from '../../plugin/index.ts'
 import { parseSettings, SETTINGS, type SettingsSource } from '../../tenant/index.ts'
-import { ordinaryPrefixes, predatesSessionOwners } from './prefix-gates.ts'
+import { ordinaryPrefixes, predatesSessionOwners } from '../migrations/gate-checks.ts'
 
 /**
  * Tenant settings are stored in two sections of the cluster metadata. `TENANT_SECTION` has one record per tenant.

@@ -3,10 +3,11 @@ import type { Logger } from '../../base/logging.ts'
 import type { MetricSink, MetricSource } from '../../base/metrics.ts'
 import { checkVersion } from '../../base/version-check.ts'
 import type { TenantId } from '../../domain/ids.ts'
-import { ConfiguredDefinitions, type PeerConfigurations } from '../../kv/catalog/configured.ts'
+import { ConfiguredDefinitions } from '../../kv/catalog/configured.ts'
 import type { CatalogListener } from '../../kv/catalog/copy.ts'
 import { ChangeFinisher } from '../../kv/catalog/finisher.ts'
 import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
+import type { Liveness } from '../../kv/files/follower.ts'
 import type { Stream, StreamDefinition, StreamStore } from '../contract.ts'
 import { checkedStreamDefinition, isStreamName, parseStreamDefinition } from '../definition.ts'
 import { type ChangeParts, redefined, StreamChanges } from './changes.ts'
@@ -29,7 +30,7 @@ type ConfiguredStreams = ConfiguredDefinitions<CatalogRecord, ConfiguredStream>
 export interface MetadataRanges {
   meta: MetaAccess['local']
   metaRanges: MetaAccess['meta']
-  clusterSettings?: PeerConfigurations
+  clusterSettings?: Liveness
   led(keySpace: 'cluster'): readonly unknown[]
 }
 
@@ -126,16 +127,6 @@ export class StreamCatalog implements MetricSource {
     const key = keyOf({ tenant, name })
     const record = this.#copy.records.get(key) ?? (await this.#changes.read(key))
     return record && this.#copy.streamOf(record)
-  }
-
-  /** True once the feature gate `streams` is open. */
-  get isEnabled(): boolean {
-    return this.#copy.isEnabled
-  }
-
-  /** True once the feature gate `stream-prefix` is open. */
-  get allowsPrefix(): boolean {
-    return this.#copy.allowsPrefix
   }
 
   /** Lists one tenant's streams by name, or all if `tenant` is null. */

@@ -9,16 +9,10 @@ export class LocalCopy extends CatalogCopy<CatalogRecord> {
   /** The records that are `restoring`, or have been and do not record yet. By `<tenant>/<name>`. */
   readonly restoring = new Map<string, CatalogRecord>()
   readonly #byId = new Map<string, CatalogRecord>()
-  readonly #local: MetaAccess['local']
 
   constructor(local: MetaAccess['local'], log: Logger) {
     super(STREAM_KIND, local, log)
-    this.#local = local
     this.follow((key, record, before) => this.#index(key, record, before))
-  }
-
-  get allowsPrefix(): boolean {
-    return this.#local.state.isOpen('stream-prefix')
   }
 
   byId(id: string): CatalogRecord | undefined {

@@ -25,7 +25,6 @@ const STATES: readonly unknown[] = ['starting', 'recording', 'restoring'] satisf
 
 export const STREAM_KIND: CatalogKind<CatalogRecord> = {
   noun: 'stream',
-  gate: 'streams',
   section: STREAMS_SECTION,
   tombstones: TOMBSTONES_SECTION,
   limit: 'streamsMax',

@@ -33,7 +33,7 @@ export type HeadCommand =
       | { type: 'restore'; after: number; offset: number; timeMs: number; message: Buffer }
       /** Raises the next offset, on the same condition. */
       | { type: 'advance'; after: number; offset: number }
-      /** Makes the partition count and expire its dedup marks from now on. It needs the feature gate `stream-marks`. */
+      /** Makes the partition count and expire its dedup marks from now on. Since 0.3.0. */
       | { type: 'countMarks' }
       /** Applies the retention. */
       | { type: 'expire' }
@@ -63,7 +63,7 @@ export interface PurgeCommand {
   filter: string | null
 }
 
-/** Deletes some of a tenant's partitions in the range that receives it (feature gate `tenant-lifecycle`). */
+/** Deletes some of a tenant's partitions in the range that receives it (since 0.6.0). */
 export interface RemoveTenantCommand {
   type: 'remove-tenant'
   name: TenantId

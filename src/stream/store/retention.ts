@@ -43,7 +43,7 @@ export function areMarksExpired(head: Head, nowMs: number): boolean {
   return isFull || nowMs - head.generationMs >= MARKS_MIN.ms
 }
 
-/** Whether the partition has marks from before the feature gate `stream-marks` was open. */
+/** Whether the partition has marks from before 0.3.0. */
 export function hasUncountedMarks(head: Head): boolean {
   return head.marks === undefined && head.publishers + head.generation > 0
 }

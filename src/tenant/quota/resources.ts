@@ -1,6 +1,4 @@
 import type { IntegerOption, OptionUnit } from '../../base/options/option.ts'
-import type { Gate } from '../../cluster/feature-gates.ts'
-import { LAZY_KEY_SPACES } from '../../kv/key-spaces.ts'
 
 /**
  * The resources that have a cluster-wide quota per tenant. A `total` quota limits the amount in use at a time, and a
@@ -77,8 +75,6 @@ export function limitOf(settings: QuotaLimits, resource: Resource): number {
 export interface QuotaOption extends Omit<IntegerOption, 'keywords' | 'reload' | 'equalOn'> {
   readonly default: number
   readonly live: true
-  /** @internal */
-  readonly gate?: Gate
 }
 
 const GIB = 1024 ** 3
@@ -102,12 +98,9 @@ export const QUOTA_SETTINGS: { readonly [Name in keyof QuotaSettings]: QuotaOpti
   transientSubscriptionsMax: count('Maximum subscriptions of transient sessions, which end with their connection'),
   persistentSubscriptionsMax: count("Maximum number of subscriptions across the tenant's persistent sessions"),
   sharedSubscriptionsMax: count("Maximum number of members across all of the tenant's shared subscriptions"),
-  streamBytesMax: {
-    ...bytes(
-      "Maximum bytes in all of the tenant's streams, before replication. Above it, publishes that a stream must record are refused",
-    ),
-    gate: LAZY_KEY_SPACES.stream.gate,
-  },
+  streamBytesMax: bytes(
+    "Maximum bytes in all of the tenant's streams, before replication. Above it, publishes that a stream must record are refused",
+  ),
   connectsPerSecondMax: perSecond('Maximum rate of accepted connections'),
   inboundBytesPerSecondMax: bytesPerSecond(
     'Maximum rate of bytes published by clients. Above it, the broker pauses reading from publishers',

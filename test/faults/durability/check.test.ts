@@ -538,7 +538,6 @@ test.each(Object.keys(SERVICES) as (keyof typeof SERVICES)[])('split ranges of %
   await world.resolve(healthy.writeTo(engine))
   const [coprocessor, key] = SERVICES[service]
   const store = new Store({
-    isOpen: () => true,
     engine,
     clock: machine.clock(),
     defer: machine.defer(),
@@ -556,7 +555,6 @@ test.each(Object.keys(SERVICES) as (keyof typeof SERVICES)[])('split ranges of %
   expect(damageOf(left)).toEqual([])
   const clock = world.process('next').clock()
   const next = new Store({
-    isOpen: () => true,
     engine: left,
     clock,
     defer: world.defer,

@@ -88,7 +88,6 @@ export class SimulatedNode {
     const common = { clock, log, random: world.random, defer: this.#process.defer() }
     const engine = wrap(this.#process.disk('store'))
     const store = new Store({
-      isOpen: () => true,
       ...common,
       engine,
       storeId: 'node',

@@ -1,30 +1,30 @@
 import { expect, onTestFinished, test } from 'vitest'
-import { ALL_GATES, type Gate, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
+import { ALL_GATES, NOT_FORMED } from '../../../src/cluster/feature-gates.ts'
 import { startBroker } from '../../support/broker.ts'
+import { gatesOfRelease } from '../../support/released-gates.ts'
 
 const TOKEN = 'admin-0123456789abcdef0123456789abcdef'
-const REQUESTS: readonly [gate: Gate, operation: string, body?: object][] = [
-  ['presence', 'GET /tenants/acme/presence'],
-  ['presence', 'GET /tenants/acme/presence-counts'],
-  ['presence', 'GET /tenants/acme/presence/a'],
-  ['rules', 'PUT /tenants/acme/rules', { rules: [] }],
-  ['rules', 'PUT /tenants/acme/rules/a', { filter: 'a' }],
-  ['rules', 'DELETE /tenants/acme/rules/a'],
-  ['queue-limits', 'PUT /tenants/acme/roles/a', { limits: { networks: 'unix' } }],
-  ['backup-times', 'POST /backup/attempt'],
-  ['backup-times', 'POST /backup/success', { cluster: 'a', ageMs: 0 }],
-  ['revocations', 'PUT /revocations/ab', { certificate: 'a' }],
-  ['tenant-lifecycle', 'PUT /limits', { limits: { streamsMax: 10 } }],
-  ['tenant-lifecycle', 'POST /tenants/acme/suspend', {}],
-  ['tenant-lifecycle', 'POST /tenants/acme/resume'],
-  ['tenant-lifecycle', 'GET /tenants/acme/deletion'],
-  ['tenant-lifecycle', 'DELETE /tenants/acme'],
-  ['tenant-lifecycle', 'GET /usage'],
-  ['tenant-lifecycle', 'GET /tenants/acme/usage.csv'],
+const REQUESTS: readonly [operation: string, body?: object][] = [
+  ['GET /tenants/acme/presence'],
+  ['GET /tenants/acme/presence-counts'],
+  ['GET /tenants/acme/presence/a'],
+  ['PUT /tenants/acme/rules', { rules: [] }],
+  ['PUT /tenants/acme/rules/a', { filter: 'a' }],
+  ['DELETE /tenants/acme/rules/a'],
+  ['POST /backup/attempt'],
+  ['POST /backup/success', { cluster: 'a', ageMs: 0 }],
+  ['PUT /revocations/ab', { certificate: 'a' }],
+  ['PUT /limits', { limits: { streamsMax: 10 } }],
+  ['POST /tenants/acme/suspend', {}],
+  ['POST /tenants/acme/resume'],
+  ['GET /tenants/acme/deletion'],
+  ['DELETE /tenants/acme'],
+  ['GET /usage'],
+  ['GET /tenants/acme/usage.csv'],
 ]
 
-test('a node refuses each request whose feature gate is closed, and names the gate', async () => {
-  const declared = ALL_GATES as Gate[]
+test('a node refuses each request that needs a formed cluster until all baseline gates are open', async () => {
+  const declared = ALL_GATES as string[]
   const all = declared.splice(0, declared.length, ...gatesOfRelease('0.2.0-early'))
   onTestFinished(() => void declared.splice(0, declared.length, ...all))
   const broker = await startBroker({ set: [`api.tokens.ops.token=${TOKEN}`, 'api.tokens.ops.role=admin'] })
@@ -39,8 +39,8 @@ test('a node refuses each request whose feature gate is closed, and names the ga
     })
     return `${response.status} ${await response.text()}`
   }
-  expect(await Promise.all(REQUESTS.map(([, operation, body]) => call(operation, body)))).toEqual(
-    REQUESTS.map(([gate]) => expect.stringMatching(`^503 .*the feature gate ."${gate}." opens.*flockmq gates`)),
+  expect(await Promise.all(REQUESTS.map(([operation, body]) => call(operation, body)))).toEqual(
+    REQUESTS.map(() => expect.stringMatching(`^503 .* yet: ${RegExp.escape(NOT_FORMED)}`)),
   )
   expect(await call('GET /tenants/acme/state')).toMatch(/^200 .*"active"/)
 })

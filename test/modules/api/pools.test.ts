@@ -122,7 +122,6 @@ test("a tenant's imports leave room for another tenant, and a reserve for the op
   const routes = userRoutes({
     users: { import: write, importCounter: async () => () => {} },
     settings: { of: () => ({}) },
-    storesCappedLimits: () => true,
   } as never)
   const body = Buffer.alloc(4 * MIB, `${' '.repeat(4_000)}\n`)
   body.write('{"name":"anna","password":"secret"}\n')

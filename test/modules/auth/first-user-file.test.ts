@@ -9,7 +9,6 @@ import { decodeUser, encodeUser, type User } from '../../../src/auth/builtin/rec
 import { hashPasswordForMosquitto } from '../../../src/auth/password.ts'
 import { silentLogger as log } from '../../../src/base/logging.ts'
 import { systemClock as clock } from '../../../src/base/time/clock.ts'
-import type { Gate } from '../../../src/cluster/feature-gates.ts'
 import { entryOf } from '../../../src/features/audit/entries.ts'
 import { BackupExport } from '../../../src/features/backup/export.ts'
 import { decodeRecords, encodeRecords } from '../../../src/features/backup/format/index.ts'
@@ -33,7 +32,7 @@ const fileWith = async (password: string) => ({
 const [OLD, NEW, OTHER] = [await fileWith('old'), await fileWith('new'), await fileWith('other')]
 const NONE = { name: null, passwordHash: null }
 
-function setUp(closed: Gate[] = []) {
+function setUp(closed: string[] = []) {
   const [cluster, records] = [new FakeCluster(closed), new MemoryRecords()]
   const nodes = new Map<string, FirstUserFile>()
   const start = async (self: string, options: FirstUserOptions) => {
@@ -95,7 +94,7 @@ test('no edit brings a deleted user back', async () => {
   expect([user(), records.count('users')]).toEqual([null, 1])
 })
 
-test('an upgrade changes nothing, but a reload is an edit while the feature gate is closed', async () => {
+test('an upgrade changes nothing, but a reload is an edit until the cluster has formed', async () => {
   const { cluster, start, user, change } = setUp(['stored-settings'])
   await (await start('a', OLD)).apply(NEW, WAIT_MS)
   expect([user(), cluster.state.settings.size]).toMatchObject([NEW, 0])

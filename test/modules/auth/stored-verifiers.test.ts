@@ -18,7 +18,7 @@ function cluster() {
   const [records, clock, log] = [new MemoryRecords(), new ManualClock(), recordingLogger()]
   const startNode = async (options: Partial<StoredVerifiersOptions> = {}) => {
     const node = new PasswordScene({}, clock)
-    const defaults = { records, clock, log, secrets: ['old'], isEnabled: true, deletes: true, isGateOpen: () => true }
+    const defaults = { records, clock, log, secrets: ['old'], isEnabled: true, deletes: true }
     node.checker.storedVerifiers = await StoredVerifiers.start({ ...defaults, ...options })
     return node
   }
@@ -90,16 +90,14 @@ test('nodes with different users files keep each their verifier, also if they wr
   expect([third.start('a', HASH, 'right').code, third.start('a', OTHER_HASH, 'other').code]).toEqual([0, 0])
 })
 
-test('verifiers wait for the gate, the replica and a quorum, and are then written in batches', async () => {
+test('verifiers wait for the cluster, the replica and a quorum, and are then written in batches', async () => {
   const { records, startNode } = cluster()
-  let isOpen = false
-  const node = await startNode({ isGateOpen: () => isOpen })
+  records.writable = false
+  const node = await startNode()
   const write = vi.spyOn(records, 'write')
   setPasswords(node, 250)
   expect(await node.logIn('x'.repeat(2_000), HASH, 'right')).toBe(0)
   expect(write).not.toHaveBeenCalled()
-  isOpen = true
-  records.writable = false
   for (const isLoaded of [false, true]) {
     records.setLoaded(isLoaded)
     await node.elapse(2_000)

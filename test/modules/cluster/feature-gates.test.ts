@@ -1,7 +1,9 @@
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { FEATURE_GATES, type GateRelease, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
+import { BASELINE_GATES } from '../../../src/cluster/baseline-gates.ts'
+import { FEATURE_GATES } from '../../../src/cluster/feature-gates.ts'
+import { type GateRelease, gatesOfRelease } from '../../support/released-gates.ts'
 
 // The digests are of the sorted names that each release's commit declares.
 test.each<[GateRelease, string, number, string]>([
@@ -20,10 +22,14 @@ test.each<[GateRelease, string, number, string]>([
   expect(createHash('sha256').update(gates.join(' ')).digest('hex').slice(0, 12)).toBe(digest)
 })
 
+test('the baseline has the gates of all earlier releases', () => {
+  expect(BASELINE_GATES).toEqual(gatesOfRelease('0.8.0'))
+})
+
 test('docs/upgrading.md lists the gates of this release', () => {
   const section = readFileSync('docs/upgrading.md', 'utf8')
     .split('\n## ')
     .find((text) => text.startsWith('Feature gates'))!
-  const own = Object.keys(FEATURE_GATES).filter((gate) => !gatesOfRelease('0.8.0').some((older) => older === gate))
+  const own = Object.keys(FEATURE_GATES)
   expect(section.match(/(?<=^\| `)[^|]+(?=` \|)/gm)!.sort()).toEqual(own.sort())
 })

@@ -15,7 +15,7 @@ const TENANT = 't1' as TenantId
 function setup(engine = new MemoryEngine(), splits = ['t1\0c', 't1\0f/']) {
   const defer = (work: () => void) => void setImmediate(work)
   const base = { engine, clock: systemClock, random: seededRandom(1), storeId: 's1', log: silentLogger, defer }
-  const store = new Store({ isOpen: () => true, ...base, decodeAlways: true })
+  const store = new Store({ ...base, decodeAlways: true })
   const dist = createDist({
     serve: (coprocessor, observer, options) =>
       store.serve(coprocessor, observer, { ...options, initialSplits: splits.map((key) => Buffer.from(key)) }),

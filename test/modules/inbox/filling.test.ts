@@ -14,7 +14,7 @@ test("neither abandoned queues nor other tenants displace a tenant's growing que
   expect([all.length, all.includes(growing[0]!)]).toEqual([CONSUMERS_MAX, true])
 })
 
-test("a listing waits for its gate, survives a failed range, and reads a member's address once", async () => {
+test("a listing survives a failed range, and reads a member's address once", async () => {
   const sent: string[] = []
   const member = { tenant: 't', inbox: 'worker', arrivals: 1, score: 100, address: null }
   const ranges = {
@@ -25,10 +25,7 @@ test("a listing waits for its gate, survives a failed range, and reads a member'
       return type === 'head' ? { address: '192.0.2.1' } : { consumers: [member] }
     },
   }
-  let isOpen = false
-  const filling = new FillingQueues(ranges as unknown as InboxRanges, { monotonic: () => 0 }, () => isOpen)
-  expect(await filling.consumers()).toEqual([])
-  isOpen = true
+  const filling = new FillingQueues(ranges as unknown as InboxRanges, { monotonic: () => 0 })
   for (let i = 0; i < 2; i++) expect(await filling.consumers()).toEqual([{ ...member, address: '192.0.2.1' }])
   expect(sent).toEqual(['filling', 'filling', 'head', 'filling', 'filling'])
 })

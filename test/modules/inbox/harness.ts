@@ -30,6 +30,7 @@ import { createInbox, inboxStart } from '../../../src/inbox/index.ts'
 import type { InboxObserver } from '../../../src/inbox/observer.ts'
 import type { InboxCoprocessor } from '../../../src/inbox/store/coprocessor.ts'
 import { KIND_INDEX, nameOf, startOf } from '../../../src/inbox/store/schema.ts'
+import type { Command } from '../../../src/inbox/store/tables.ts'
 import { MemoryEngine } from '../../../src/kv/engine/memory/engine.ts'
 import type { RangeDescriptor } from '../../../src/kv/range/coprocessor.ts'
 import { Store } from '../../../src/kv/store/store.ts'
@@ -162,6 +163,8 @@ export class World implements WillPublisher {
   readonly willSenders: (string | undefined)[] = []
   /** A test of a closed feature gate deletes it here. */
   readonly openGates = new Set(ALL_GATES)
+  /** Turns each command into that of an earlier release, to build its data. */
+  asEarlierRelease: ((command: Command) => void) | null = null
   leads = true
   /** While true, publishing a will fails. */
   failWills = false
@@ -181,7 +184,6 @@ export class World implements WillPublisher {
     const random = seededRandom(1)
     const { clock } = this
     this.store = new Store({
-      isOpen: (gate) => this.openGates.has(gate),
       engine,
       clock,
       random,
@@ -199,7 +201,14 @@ export class World implements WillPublisher {
       ...readParts(clock),
       serve: (coprocessor, observer, serving) => {
         this.observer = observer as InboxObserver
-        this.ranges = this.store.serve(checkingShortLived(coprocessor), observer, { initialSplits, ...serving })
+        const mutate: typeof coprocessor.mutate = (commands, reader, context) => {
+          for (const command of commands) this.asEarlierRelease?.(command)
+          return coprocessor.mutate(commands, reader, context)
+        }
+        this.ranges = this.store.serve(checkingShortLived({ ...coprocessor, mutate }), observer, {
+          initialSplits,
+          ...serving,
+        })
         return this.ranges
       },
       others: { peers: peers ?? new ClusterOfOne('n1', clock).peers, led: () => this.led },

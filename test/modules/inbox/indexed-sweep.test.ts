@@ -30,7 +30,8 @@ function describeRange(id: string, bounds: Bounds): RangeDescriptor {
 /** One or two ranges with their observer. The test decides when the observer and its scans make progress. */
 class Store {
   ranges = [describeRange('left', {})]
-  isGateOpen = true
+  /** While false, the leader proposes the commands of 0.2.0 and earlier. */
+  isIndexed = true
   readonly wills: string[] = []
   readonly proposed = new Set<Command['type']>()
   /** The number of point reads and cursor moves so far. */
@@ -39,7 +40,11 @@ class Store {
   readonly #reports: (() => void)[] = []
   readonly #scans: (() => void)[] = []
   readonly observer = new InboxObserver(silentLogger, (step) => void this.#scans.push(step), systemClock)
-  readonly #leader = withIndexedSweep(inboxCoprocessor, this.observer, () => this.isGateOpen)
+  readonly #indexed = withIndexedSweep(inboxCoprocessor, this.observer)
+
+  get #leader() {
+    return this.isIndexed ? this.#indexed : inboxCoprocessor
+  }
 
   constructor() {
     this.observer.opened(this.ranges[0]!, this.reader({}))
@@ -193,9 +198,9 @@ test('many sessions are detached in slices, and each is counted once', () => {
   expect(counted).toBe(600)
 })
 
-test('while the gate is closed, the leader proposes only commands that earlier releases know', () => {
+test('the scanning sweep of earlier releases still finds the sessions of a fenced node', () => {
   const store = withOffline(300)
-  store.isGateOpen = false
+  store.isIndexed = false
   store.proposed.clear()
   store.apply([attach('z', 'n1', 1)])
   store.splitOrMerge()
@@ -240,7 +245,17 @@ test('the right half of a split records a dead node and publishes its wills befo
 test('after any history, the index lists every holder, and no fenced node holds an inbox', async () => {
   const NAMES = ['a', 'b', 'y', 'z']
   const STEPS = ['attach', 'attach', 'clean', 'detach', 'remove', 'open', 'close', 'leave', 'fence', 'restart'] as const
-  const STORE_STEPS = ['propose', 'propose', 'commit', 'commit', 'report', 'scan', 'split', 'reopen', 'gate'] as const
+  const STORE_STEPS = [
+    'propose',
+    'propose',
+    'commit',
+    'commit',
+    'report',
+    'scan',
+    'split',
+    'reopen',
+    'release',
+  ] as const
   const step = fc.tuple(
     fc.constantFrom(...STEPS, ...STORE_STEPS),
     fc.constantFrom(...NAMES),
@@ -274,11 +289,11 @@ test('after any history, the index lists every holder, and no fenced node holds 
         scan: () => store.scan(),
         split: () => store.splitOrMerge(),
         reopen: () => store.reopen(store.rangeOf(key(name))),
-        gate: () => (store.isGateOpen = !store.isGateOpen),
+        release: () => (store.isIndexed = !store.isIndexed),
       }
       run[kind]()
     }
-    store.isGateOpen = true
+    store.isIndexed = true
     store.scan()
     expect(store.work()).toBeLessThan(100)
     for (const at of [GROUP, ...NAMES.map(key)]) {

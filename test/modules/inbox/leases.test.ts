@@ -73,7 +73,6 @@ class HolderFixture {
       ports: {
         gossipedRanges: () => this.gossipedRanges,
         lonely: () => this.lonely,
-        fastTakeover: () => true,
         refusesConnections: async () => false,
         attach: (receive) => {
           this.#receive = receive

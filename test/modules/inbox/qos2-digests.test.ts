@@ -8,8 +8,7 @@ const B = digests('b', 'b')
 
 async function start() {
   const world = new World()
-  const setGate = (isOpen: boolean) => world.openGates[isOpen ? 'add' : 'delete']('publisher-queues')
-  return { world, inbox: world.inbox, owner: await world.owner('c'), setGate }
+  return { world, inbox: world.inbox, owner: await world.owner('c') }
 }
 
 test.each([
@@ -25,21 +24,20 @@ test.each([
   expect(await inbox.receive(owner, 7, first)).toMatchObject({ number: one.number + 2, repeated: false })
 })
 
-// Nodes see a gate open at different times, so a retransmission can also arrive where it still seems closed.
+// Release 0.7.0 stored and compared only the former digest.
 test.each([
   [false, false],
   [false, true],
   [true, false],
   [true, true],
-])('a retransmission is recognized if the gate is open at first: %s, and then: %s', async (before, after) => {
-  const { inbox, owner, setGate } = await start()
+])('a retransmission is recognized with the sound digest at first: %s, and then: %s', async (before, after) => {
+  const { inbox, owner } = await start()
   const sent = digests('a', 'b')
-  setGate(before)
-  const [one, two] = [await inbox.receive(owner, 7, sent), await inbox.receive(owner, 8, sent)]
+  const [first, again] = [before, after].map((isSound) => (isSound ? sent : sent.former))
+  const [one, two] = [await inbox.receive(owner, 7, first), await inbox.receive(owner, 8, first)]
   await inbox.refuse(owner, 8, sent)
-  setGate(after)
-  expect(await inbox.receive(owner, 7, sent)).toEqual({ ...one, repeated: true })
-  expect(await inbox.receive(owner, 8, sent)).toEqual({ ...two, repeated: true })
+  expect(await inbox.receive(owner, 7, again)).toEqual({ ...one, repeated: true })
+  expect(await inbox.receive(owner, 8, again)).toEqual({ ...two, repeated: true })
   expect(await inbox.receive(owner, 7, digestOf(message('b', { topic: 'a' })))).toMatchObject({ repeated: true })
   expect(await inbox.receive(owner, 7, digests('a', 'c'))).toMatchObject({ repeated: false })
 })
@@ -58,13 +56,9 @@ test('a former owner marks publishes as routed, and only their retransmissions h
   expect(await inbox.receive(owner, 7, B)).not.toHaveProperty('isRouted')
 })
 
-test('nothing is marked while the gate is closed, or once the session is gone', async () => {
-  const { world, inbox, owner, setGate } = await start()
+test('nothing is marked once the session is gone', async () => {
+  const { world, inbox, owner } = await start()
   const { number } = await inbox.receive(owner, 7, A)
-  setGate(false)
-  await inbox.markRouted(owner, [number])
-  setGate(true)
-  expect(await inbox.receive(owner, 7, A)).not.toHaveProperty('isRouted')
   await inbox.remove(owner)
   await inbox.markRouted(owner, [number])
   const next = await world.owner('c')

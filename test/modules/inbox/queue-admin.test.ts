@@ -24,7 +24,7 @@ import { nameOf, pageBounds } from '../../../src/inbox/store/schema.ts'
 import type { Command } from '../../../src/inbox/store/tables.ts'
 import { BoundedReader, engineReader } from '../../../src/kv/range/boundary.ts'
 import { dryRun } from '../../../src/kv/range/reconcile.ts'
-import { Client, code, LIMITS, lastingEngine, message, TENANT, World } from './harness.ts'
+import { Client, LIMITS, lastingEngine, message, TENANT, World } from './harness.ts'
 
 type Queue = InboxKey & { incarnation: number }
 const LARGE = { ...LIMITS, messagesMax: 100_000, bytesMax: 100_000_000 }
@@ -449,8 +449,6 @@ describe('problems', () => {
     await world.advance(60_000)
     expect((await troubled()).slice(0, 2)).toEqual(['z', GROUP])
     expect(await queues.problems(TENANT)).toMatchObject({ queues: { length: 20 }, more: true })
-    world.openGates.delete('queue-upkeep')
-    expect(await queues.problems(null)).toEqual({ queues: [], largest: [], more: false, incomplete: true })
   })
 
   test("a suspended tenant's queue has no metrics, and is a problem only within its tenant", async () => {
@@ -575,13 +573,4 @@ describe('problems', () => {
     ])
     expect([warn.mock.calls.length, gauge.mock.calls.length]).toEqual([100, 100])
   })
-})
-
-test('nothing new is sent or stored before the gate opens', async () => {
-  const { world, queues, put, offline, list } = setUp()
-  world.openGates.clear()
-  const owner = await offline('a', { ...LIMITS, messagesMax: 1 })
-  await put(owner, 'xyz')
-  expect(await world.inbox.head({ tenant: TENANT, inbox: 'a' as InboxId })).toMatchObject({ droppedMessages: 0 })
-  expect([await code(list()), await code(queues.discard(owner, null))]).toEqual(['CONFLICT', 'CONFLICT'])
 })

@@ -119,9 +119,9 @@ describe('insert', () => {
     expect(world.keys).toBe(keys)
   })
 
-  test('before the gate `recent-publishers`, keeps the state of a bounded number of publishers and numbers', async () => {
+  test('an insert of early 0.2.0 keeps the state of a bounded number of publishers and numbers', async () => {
     const world = new World()
-    world.openGates.delete('recent-publishers')
+    world.asEarlierRelease = (command) => command.type === 'insert' && delete command.dedup?.keepsRecent
     const owner = await world.owner('c', { limits: { ...LIMITS, messagesMax: 10 } })
     const put = (publisher: string, number: number) =>
       world.insert('m', [owner], 2, { publisher: publisher as never, number })

@@ -91,12 +91,6 @@ test('an earlier connection cannot change the limits', async () => {
   expect(await fill()).toEqual(['ok', 'ok', 'full'])
 })
 
-test('until the gate opens, the newest message is dropped', async () => {
-  world.openGates.clear()
-  owner = await world.owner('b', { limits })
-  expect(await fill()).toEqual(['ok', 'ok', 'dropped'])
-})
-
 test('the formats are frozen', () => {
   const key = Buffer.from('k')
   const entry = {

@@ -219,12 +219,12 @@ describe('without a limit', () => {
   })
 })
 
-test('9,990 expired messages from before the gate go first, in bounded steps', async () => {
-  world.openGates.delete('queue-upkeep')
+test('9,990 expired messages of 0.4.0 go first, in bounded steps', async () => {
+  world.asEarlierRelease = (command) => command.type === 'insert' && delete command.limitsAtMs
   await create('session', { messagesMax: 10_000 })
   await send(10_000, (n) => (n % 1_000 === 0 ? -1 : 1))
   await world.advance(1_000)
-  world.openGates.add('queue-upkeep')
+  world.asEarlierRelease = null
   await send(1)
   expect(drops().expired).toBeLessThanOrEqual(EXPIRY_STEP_READS)
   await send(2)

@@ -16,7 +16,7 @@ const STORED = { number: 7, value: encodeWill({ message: message('status', 'offl
 type Attempt = { isRouted: boolean; error?: Error }
 
 /** Returns what happens, with the second in which it does. The client leaves after `connectedMs`. */
-async function eventsOf(attempts: Attempt[], { isOpen = true, connectedMs = 60_000 } = {}): Promise<string[]> {
+async function eventsOf(attempts: Attempt[], { connectedMs = 60_000 } = {}): Promise<string[]> {
   const events: string[] = []
   let nowMs = 0
   const note = (what: string) => void events.push(`${Math.floor(nowMs / 1_000)} ${what}`)
@@ -38,7 +38,6 @@ async function eventsOf(attempts: Attempt[], { isOpen = true, connectedMs = 60_0
   const parts: WillOrderParts = {
     ranges: { query } as never,
     clock: { now: () => nowMs, monotonic: () => nowMs, after } as Clock,
-    isOpen: () => isOpen,
     publisher: () => ({ publishWill }),
     confirm: async (_key, number) => note(`confirm ${number}`),
   }
@@ -60,7 +59,6 @@ test('a full queue does not stop the client, and its will stays pending', async 
   expect(await eventsOf(attempts)).toEqual(['0 pause', '5 attempt', '5 resume'])
 })
 
-test('the node leaves the will to the leader while the gate is closed, or if the client has left', async () => {
-  expect(await eventsOf([], { isOpen: false })).toEqual(['0 pause', '5 resume'])
+test('the node leaves the will to the leader if the client has left', async () => {
   expect(await eventsOf([], { connectedMs: 2_000 })).toEqual(['0 pause', '2 resume'])
 })

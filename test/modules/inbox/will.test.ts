@@ -180,10 +180,10 @@ describe('a will', () => {
     ['ended', 0, 0],
     ['been resumed by another user', 3_600, 0],
     ['been resumed by another user after the will delay', 3_600, 5],
-  ])('keeps its user in retries when its session has %s, once the gate is open', async (_, expirySeconds, delay) => {
-    const sendersWith = async (isOpen: boolean) => {
+  ])('keeps its user in retries when its session has %s, unless 0.2.0 stored it', async (_, expirySeconds, delay) => {
+    const sendersWith = async (hasSender: boolean) => {
       const world = new World().start()
-      if (!isOpen) world.openGates.delete('will-sender')
+      if (!hasSender) world.asEarlierRelease = (command) => command.type === 'attach' && delete command.will?.sender
       world.failWills = true
       await world.detach(await world.owner('c', { expirySeconds, will: will('w', delay) }))
       await world.advance(delay * 1_000)

@@ -38,13 +38,12 @@ test('stored states move to their encoded topics, and replace no newer state and
   const former = ['a\n', 'b\x7f', 'c/\uffff', 'plain', '\n'.repeat(30_000)].map((id) => stored(formerPresenceTopic, id))
   for (const each of [...former, stored(presenceTopic, 'b\x7f', VERSION + 1), ordinary])
     await ranges.client.set(TENANT, each, NO_LIMITS)
-  let isUpgraded = false
   const settings = new SettingsSource({
     configured: { default: { presence: true } },
     plugin: null,
     logger: silentLogger,
   })
-  const parts = { retain: ranges.client, settings, isUpgraded: () => isUpgraded, clock, log: silentLogger }
+  const parts = { retain: ranges.client, settings, clock, log: silentLogger }
   const repair = new PresenceRepair({ ...parts, led: () => [ranges.locate(topicKey(TENANT, '$presence/'))] })
   onTestFinished(() => repair.stop())
   const repaired = {
@@ -55,12 +54,6 @@ test('stored states move to their encoded topics, and replace no newer state and
     [ordinary.topic]: ordinary.timestamp,
   }
   await until(async () => expect(await versionsIn(ranges)).toEqual(repaired))
-
-  // A node that was upgraded later has written another one.
-  await ranges.client.set(TENANT, stored(formerPresenceTopic, 'late\t'), NO_LIMITS)
-  isUpgraded = true
-  const all = { ...repaired, '$presence/late%09': VERSION }
-  await until(async () => expect(await versionsIn(ranges)).toEqual(all))
 })
 
 test('a new state deletes the one on the former topic, also if its own topic would be too long', async () => {

@@ -25,7 +25,6 @@ const TOPICS = 'abcdefgh'.split('').flatMap((name) => [name, `${name}/x`, `${nam
 
 function openStore(world: World, engine: MemoryEngine, splits: string[]) {
   const store = new Store({
-    isOpen: () => true,
     engine,
     clock: world.clock,
     random: seededRandom(1),

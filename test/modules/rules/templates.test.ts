@@ -44,5 +44,4 @@ test.each([
   const rules = rulesOf({ set: { topic } })
   const { verdict, message } = rules.evaluate(messageOf(from, ''), CONTEXT)
   expect([verdict === 'pass' ? message.topic : undefined, rules.move(from, CONTEXT)?.topic]).toEqual([to, to])
-  expect(rules.gated).toContain('{topic[')
 })

@@ -1,15 +1,12 @@
-/** A cluster that goes back to a release must store no tenant setting which that release cannot read. */
+/** A cluster that goes back to the previous release must store no tenant setting which that release cannot read. */
 
 import { readFileSync } from 'node:fs'
 import { describe, expect, test } from 'vitest'
-import { GATE_RELEASES, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
 import { SETTINGS } from '../../../src/tenant/index.ts'
 import type { SettingTable } from '../../../src/tenant/settings-table.ts'
 import { fixtureOf, RELEASES, type Release } from '../../compat/release.ts'
 
 const settings = Object.entries(SETTINGS as SettingTable)
-
-const gatesOf = (release: Release) => gatesOfRelease(GATE_RELEASES[RELEASES.indexOf(release)]!)
 
 /** Returns the tenant settings of a release, each with values that it accepts. */
 function settingsOf(release: Release): Map<string, string[]> {
@@ -19,9 +16,9 @@ function settingsOf(release: Release): Map<string, string[]> {
   return new Map([...lines].map(([, name, values]) => [name!, values!.split(' ')]))
 }
 
-describe.each(RELEASES.slice(-1))('release %s', (release) => {
-  const known = settingsOf(release)
-  const storable = settings.filter(([, { gate }]) => gate === undefined || gatesOf(release).includes(gate))
+describe('the previous release', () => {
+  const known = settingsOf(RELEASES.at(-1)!)
+  const storable = settings.filter(([, { gate }]) => gate === undefined)
 
   test('exactly the settings that it does not know have a gate that it lacks', () => {
     expect(storable.map(([name]) => name).sort()).toEqual([...known.keys()].sort())
@@ -32,7 +29,7 @@ describe.each(RELEASES.slice(-1))('release %s', (release) => {
       if (option.type !== 'choice') continue
       const choices = option.choices.map(String).filter((choice) => {
         const gate = option.choiceGates?.[choice]
-        return gate === undefined || gatesOf(release).includes(gate)
+        return gate === undefined
       })
       expect(known.get(name), name).toEqual(expect.arrayContaining(choices))
     }

@@ -160,7 +160,7 @@ test('after its first check, the repair of presence visits only new tenants', ()
   expectSameWork(async (tenants) => {
     const { retain, settings, clock, tick } = await populated(tenants)
     const led = () => [retain.locate(topicKey(tenants[0]!, 'a'))]
-    new PresenceRepair({ retain: retain.client, settings, clock, led, isUpgraded: () => true, log: silentLogger })
+    new PresenceRepair({ retain: retain.client, settings, clock, led, log: silentLogger })
     tick()
     await retain.client.set('new' as TenantId, message('a', 'b'), NO_LIMITS)
     return countVisits(tick)
@@ -254,7 +254,7 @@ test('a backup of more tenants does not compare the metadata more often', () =>
     const send = vi.fn(() => {
       scrub.voter.passed = { beganMs: nowMs, endedMs: (nowMs += 20 * length) }
     })
-    const context = { clock, scrubsAlone: () => false, outbox: { send, flush: () => {} } }
+    const context = { clock, outbox: { send, flush: () => {} } }
     const scrub = new ReplicaScrub({ range, group: { leaderStore: 'n2' } } as never, context as never)
     for (let page = 0; page < length; page++, nowMs += 500) {
       const passes = send.mock.calls.length

@@ -35,7 +35,7 @@ test('with userLimitsCapped, a user can only lower a limit', () => {
 
 test.each([
   ['queueDropPolicy', 'newest', null],
-  ['queueDropPolicy', 'refuse', 'queue-limits'],
+  ['queueDropPolicy', 'refuse', null],
   ['queueDropPolicy', 'auto', 'unlimited-queues'],
   ['queueMessagesMax', 1, null],
   ['queueMessagesMax', 0, 'unlimited-queues'],

@@ -3,7 +3,7 @@ import { parseUsersFile } from '../../../src/auth/users-file.ts'
 import { systemClock } from '../../../src/base/time/clock.ts'
 import { RoleAdmin } from '../../../src/features/users/role-admin.ts'
 import { UserAdmin } from '../../../src/features/users/user-admin.ts'
-import { hasNetworks, type LimitsGate } from '../../../src/features/users/user-input.ts'
+import { type LimitsGate, newerQueueLimits } from '../../../src/features/users/user-input.ts'
 import type { RecordStore } from '../../../src/kv/client/record-store.ts'
 import { isInNetworks, parseNetworks } from '../../../src/tenant/user-networks.ts'
 
@@ -32,13 +32,13 @@ test.each([
   expect(() => parse(raw)).toThrow(problem)
 })
 
-test('nothing stores the limit while its gate is closed', async () => {
-  const requireLimitsGate: LimitsGate = async (inputs = []) => {
-    if (inputs.some(hasNetworks)) throw new Error('closed')
+test('nothing stores a limit while its gate is closed', async () => {
+  const requireLimitsGate: LimitsGate = async (inputs) => {
+    if (inputs.some(({ limits }) => newerQueueLimits(limits).length > 0)) throw new Error('closed')
   }
   const records = { sync: async () => {} } as RecordStore
   const users = new UserAdmin({ records, clock: systemClock, active: true, requireLimitsGate })
-  const input = { name: 'a', limits: { networks: 'unix' } }
+  const input = { name: 'a', limits: { queueBytesMax: 0 } }
   await expect(users.create('acme', input)).rejects.toThrow('closed')
   await expect(users.update('acme', input)).rejects.toThrow('closed')
   await expect(users.import('acme', [input], { onConflict: 'update', dryRun: false })).rejects.toThrow('closed')

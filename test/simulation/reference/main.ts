@@ -1,11 +1,12 @@
 /** `npm run model`: runs random programs against a broker, and prints how it differs from the model. */
+
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command, InvalidArgumentError, Option } from 'commander'
-import { GATE_RELEASES, type GateRelease, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
 import type { Installation } from '../../compat/installation.ts'
 import { obtainRelease } from '../../compat/release.ts'
+import { GATE_RELEASES, type GateRelease, gatesOfRelease } from '../../support/released-gates.ts'
 import { INTENDED_CHANGES, PREVIOUS_RELEASE } from './against/intended.ts'
 import { describeRegression, RegressionSearch } from './against/regressions.ts'
 import { FEATURES, type Feature } from './generate.ts'

@@ -141,7 +141,6 @@ export class ChaosWorld<Command, Response, Query, Answer, Effect> {
     this.#process.restart()
     const engine = this.#process.disk('db')
     const store = new Store({
-      isOpen: () => true,
       engine,
       clock: this.#process.clock(),
       random: this.world.random,

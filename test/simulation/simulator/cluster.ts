@@ -121,7 +121,6 @@ export class SimulatedCluster<Command, Response, Query, Answer, Effect> {
     machine.restart()
     const engine = machine.disk('db')
     const store = new Store({
-      isOpen: () => true,
       engine: this.#options.starting?.(name, engine) ?? engine,
       clock: machine.clock(),
       defer: machine.defer(),

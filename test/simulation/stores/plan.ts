@@ -1,5 +1,4 @@
 import { type Random, seededRandom } from '../../../src/base/time/clock.ts'
-import { GATE_RELEASES, type GateRelease } from '../../../src/cluster/feature-gates.ts'
 
 /** The faults and operations that can occur while clients are running; see `faults.ts`. */
 export const FAULTS = [
@@ -58,8 +57,6 @@ export interface Plan {
   electionTicks: number | null
   /** Whether a minority of the stores stays down at first after healing. */
   minorityStaysDead: boolean
-  /** The stores have the feature gates of this release. Every fourth seed has those of an earlier one. */
-  release: GateRelease
 }
 
 /** The mean interval of each fault that a plan includes, in ms of simulated time. */
@@ -108,7 +105,6 @@ export function planOf(seed: number, given: Partial<Plan> = {}): Plan {
   if (calmsDown) for (const fault of MOVING) delete meanMs[fault]
   return {
     seed,
-    release: seed % 4 === 0 ? GATE_RELEASES[(seed / 4) % (GATE_RELEASES.length - 1)]! : GATE_RELEASES.at(-1)!,
     stores,
     voters: Math.min(voters, stores),
     splits: [...LETTERS].slice(1).filter(() => chance(0.35)),

@@ -27,7 +27,7 @@ const sums: Counts = {}
 let runs = 0
 
 test("a new replica's term survives the removal of its predecessor in the same write batch", async () => {
-  await expect(run(357_142, { release: '0.1.0' })).resolves.toBeDefined()
+  await expect(run(357_142)).resolves.toBeDefined()
 })
 
 test.each(seeds())('no store invariant is violated, and a healed quorum makes progress, seed %i', async (seed) => {
@@ -37,11 +37,11 @@ test.each(seeds())('no store invariant is violated, and a healed quorum makes pr
 })
 
 test('a merge followed by a split, both waiting for a slow disk, creates the child once', async () => {
-  await run(522_749, { release: '0.1.0' })
+  await run(522_749)
 })
 
 test('entries stay committed after their leader has removed itself without applying them', async () => {
-  await expect(run(903_429, { release: '0.1.0' })).resolves.toBeDefined()
+  await expect(run(903_429)).resolves.toBeDefined()
 })
 
 /** The minimum count of each event per 100 runs, to prove that the simulation exercises it. */

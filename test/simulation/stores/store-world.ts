@@ -1,4 +1,3 @@
-import { gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
 import type { Batch } from '../../../src/kv/engine/engine.ts'
 import type { HardState } from '../../../src/kv/raft/index.ts'
 import type { RangeDescriptor, Reader } from '../../../src/kv/range/coprocessor.ts'
@@ -81,7 +80,6 @@ export class StoreWorld {
       },
     })
     for (let i = 1; i <= plan.stores; i++) this.stores.push(`s${i}`)
-    const gates = new Set(gatesOfRelease(plan.release))
     this.cluster = new SimulatedCluster({
       world: this.world,
       stores: [...this.stores],
@@ -99,7 +97,6 @@ export class StoreWorld {
         },
         decodeAlways: seed % 2 === 0,
         ...(seed % 100 >= 50 && { scrubIntervalMs: 1_000 }),
-        isOpen: (gate) => gates.has(gate),
       },
       codec: plan.codec,
       clientDatagrams: plan.clientDatagrams,

@@ -1,11 +1,13 @@
 /** A node serves no clients while a gate of an earlier release is kept closed, and has no links to a release before 0.8.0. */
+
 import { expect, test, vi } from 'vitest'
-import { ALL_GATES, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
+import { ALL_GATES } from '../../../src/cluster/feature-gates.ts'
 import type { TenantId } from '../../../src/domain/ids.ts'
 import { FeatureGateAdmin } from '../../../src/features/ranges/feature-gates.ts'
 import { fileRecord } from '../../../src/kv/files/records.ts'
 import { REASON } from '../../../src/mqtt/codec/index.ts'
 import { TENANTS_KIND } from '../../../src/runtime/settings/tenant-fields.ts'
+import { gatesOfRelease } from '../../support/released-gates.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
 import { settle } from './settled-cluster.ts'

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
 import { ChangeFilter } from '../../../src/features/rules/change-filter.ts'
@@ -138,28 +139,12 @@ describe('with a publisher on each of two nodes', () => {
     expect(got).toEqual(['last', 'will', 'held', 'plain'])
   })
 
-  test('no value from before the gate `changed-inputs` is trusted after it has opened', async () => {
-    const { first, got, a, send } = await start()
-    const isOpen = vi.spyOn(first.node!.ranges, 'isOpen').mockImplementation((gate) => gate !== 'changed-inputs')
-    for (let i = 0; i < 2; i++) await send(a, 'ON')
-    expect(got).toEqual(['ON'])
-    isOpen.mockRestore()
-    for (let i = 0; i < 2; i++) await send(a, 'ON')
-    expect(got).toEqual(['ON', 'ON'])
-  })
-
-  test('a shut gate stores nothing, and a node that learns late of its opening hides nothing', async () => {
-    const { first, got, a, b, send, step } = await start()
-    const { ranges } = first.node!
-    let isShut = true
-    const isOpen = ranges.isOpen.bind(ranges)
-    vi.spyOn(ranges, 'isOpen').mockImplementation((gate) => (gate === 'changed-memory' ? !isShut : isOpen(gate)))
-    expect([await send(a, 'ON'), await send(a, 'ON'), step.mock.calls]).toEqual([true, true, []])
-    await send(b, 'ON')
-    const query = ranges.metaRanges.query.bind(ranges.metaRanges)
-    vi.spyOn(ranges.metaRanges, 'query').mockImplementation((...args) => query(...args).finally(() => (isShut = false)))
-    await send(a, 'OFF')
-    await send(b, 'ON')
-    expect(got).toEqual(['ON', 'ON', 'ON', 'OFF', 'ON'])
+  test('a stored value has the text `+inputs` in its digest, so that no value of 0.4.0 is trusted', async () => {
+    const { a, send } = await start()
+    const hashed = vi.spyOn(Object.getPrototypeOf(createHash('sha256')), 'update')
+    await send(a, 'ON')
+    const texts = hashed.mock.calls.flat()
+    hashed.mockRestore()
+    expect(texts).toContainEqual(expect.stringContaining('+inputs\0'))
   })
 })

@@ -1,6 +1,6 @@
 /** Civil time in simulated clusters that lose power, and whose wall clocks are wrong. */
 
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
 import { civilNow, civilOfTimestamp, toCivil } from '../../../src/base/time/civil-time.ts'
 import { ALL_GATES } from '../../../src/cluster/feature-gates.ts'
 import { messageEnvelope } from '../../../src/connectors/envelope.ts'
@@ -11,6 +11,8 @@ import type { TenantId } from '../../../src/domain/ids.ts'
 import { ApiPublisher } from '../../../src/features/messages/publisher.ts'
 import { FeatureGateAdmin } from '../../../src/features/ranges/feature-gates.ts'
 import { StreamHistory } from '../../../src/features/stream/history.ts'
+import { TIMELINE_SETTING } from '../../../src/kv/meta/coprocessor.ts'
+import { MetaState } from '../../../src/kv/meta/state.ts'
 import { REASON } from '../../../src/mqtt/codec/index.ts'
 import type { FilterRequest } from '../../../src/mqtt/session/effects.ts'
 import { locateStream } from '../../../src/mqtt/subscriptions/stream-requests.ts'
@@ -115,7 +117,7 @@ describe.each([1, 3])('on %i nodes', (nodes) => {
   test('events keep their true times through outages, short reboots and restarts', async () => {
     const it = await cluster(nodes)
     const events = new Events(it)
-    expect(it.up[0]!.node!.ranges.isOpen('civil-time')).toBe(true)
+    expect(it.up[0]!.node!.ranges.meta.state.isFormed).toBe(true)
     expect(await events.add()).toBeLessThan(600)
     for (const offMs of [12 * HOUR_MS, 2_000, 3 * HOUR_MS]) {
       await powerCut(it, offMs)
@@ -162,9 +164,14 @@ describe.each([1, 3])('on %i nodes', (nodes) => {
     expect(await readStream(it, stream)).toEqual([])
   })
 
-  test('events from before the gate have their true times after an outage, and keep them when it opens', async () => {
+  test('events of a release without a stored timeline have their true times after an outage, and keep them', async () => {
     const it = await cluster(nodes, OLDER_GATES)
+    const formed = vi.spyOn(MetaState.prototype, 'isFormed', 'get').mockReturnValue(true)
     const stream = await createStream(it)
+    formed.mockRestore()
+    await it.world.resolve(
+      it.up[0]!.node!.ranges.metaSettings.write('timeline', [{ ...TIMELINE_SETTING, value: null, expected: null }]),
+    )
     const trueTimes = [await publish(it)]
     await powerCut(it, 12 * HOUR_MS)
     await it.world.run(5_000)
@@ -175,11 +182,11 @@ describe.each([1, 3])('on %i nodes', (nodes) => {
         it.declare(ALL_GATES)
         for (const machine of it.machines) it.start(machine)
         await it.untilReady()
-        await it.world.runUntil(() => it.machines.every(({ node }) => node!.ranges.isOpen('civil-time')))
+        await it.world.runUntil(() => it.machines.every(({ node }) => node!.ranges.meta.state.isFormed))
       }
       await it.world.run(2_000)
       for (const machine of it.machines) {
-        expect(machine.node!.ranges.isOpen('civil-time')).toBe(isOpen)
+        expect(machine.node!.ranges.meta.state.isFormed).toBe(isOpen)
         const times = (await readStream(it, stream, machine)).map((time) => Date.parse(time))
         expect(times).toEqual(trueTimes.map((ms) => expect.closeTo(ms, -2)))
       }

@@ -1,5 +1,6 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
+import { NOT_FORMED } from '../../../src/cluster/feature-gates.ts'
 import { DelayedStoreClient } from '../../../src/delayed/store-client.ts'
 import type { TenantId } from '../../../src/domain/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/domain/message.ts'
@@ -90,14 +91,14 @@ describe('under faults', () => {
   })
 })
 
-test('nothing is created before the first message, and a closed gate refuses it', async () => {
+test('nothing is created before the first message, which needs a cluster that has formed', async () => {
   restoreMocks()
   const { it, world, machine, node, parts } = await oneNode()
   expect(await world.resolve(parts.delayed.list(acme, ALL))).toEqual({ messages: [], next: null })
-  vi.spyOn(node.ranges.meta.state, 'isOpen').mockImplementation((gate) => gate !== 'delayed')
+  vi.spyOn(node.ranges.meta.state, 'isFormed', 'get').mockReturnValue(false)
   const client = await connected(it, machine, { id: 'p' })
   expect((await world.resolve(client.publish('$delayed/1/t', 'x'))).code).toBe(0x83)
-  await expect(world.resolve(publish(machine, acme, '$delayed/1/t', 'x'))).rejects.toThrow('feature gate "delayed"')
+  await expect(world.resolve(publish(machine, acme, '$delayed/1/t', 'x'))).rejects.toThrow(NOT_FORMED)
   expect(node.ranges.led('delayed')).toEqual([])
 })
 

@@ -1,7 +1,8 @@
 /** The streams and groups of an upgraded cluster lose the limits that nobody had set, and keep all others. */
+
 import { expect, test, vi } from 'vitest'
 import { readOptions } from '../../../src/base/options/option-mapping.ts'
-import { ALL_GATES, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
+import { ALL_GATES } from '../../../src/cluster/feature-gates.ts'
 import type { Config } from '../../../src/config/index.ts'
 import type { TenantId } from '../../../src/domain/ids.ts'
 import { NO_LIMIT } from '../../../src/domain/queue-limits.ts'
@@ -10,6 +11,7 @@ import { groupKeyOf } from '../../../src/groups/contract.ts'
 import { GROUP_OPTIONS } from '../../../src/groups/definition.ts'
 import { groupInbox } from '../../../src/inbox/index.ts'
 import { parseStreamDefinition, STREAM_OPTIONS } from '../../../src/stream/definition.ts'
+import { gatesOfRelease } from '../../support/released-gates.ts'
 import { configOf } from './setup.ts'
 import { BrokerWorld } from './world.ts'
 

@@ -104,7 +104,7 @@ test('no periodic work visits the partitions of empty streams', async () => {
   const machine = it.machines[0]!
   it.start(machine)
   await it.untilReady()
-  await until(it, () => machine.node!.ranges.meta.state.isOpen('streams'))
+  await until(it, () => machine.node!.ranges.meta.state.isFormed)
   const { catalog } = machine.node!.dataPlane.parts.streams
   const definition = { tenant: TENANT, name: 's', filters: ['s/#'], partitions: 64 }
   await it.world.resolve(catalog.create({ ...definition, retentionMs: 60_000, retentionBytes: 2 ** 30 }))

@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { NOT_FORMED } from '../../../src/cluster/feature-gates.ts'
 import type { RangeClient } from '../../../src/kv/client/client.ts'
 import { decodeFirstVoters } from '../../../src/kv/controller/key-space-record.ts'
 import type { MetaCommand } from '../../../src/kv/meta/index.ts'
@@ -97,20 +98,20 @@ test('a node that is down at the first use is still one of the voters', async ()
   expect(await wordsOf(it, down, 'a')).toEqual(['one'])
 })
 
-test('the first use fails while the feature gate is closed', async () => {
+test('the first use fails until the cluster has formed', async () => {
   const it = new BrokerWorld({ seed: 3, nodes: 1 })
   const only = it.machines[0]!
   it.start(only)
   await it.untilListening(only)
   const { state } = only.node!.ranges.meta
-  const closed = vi.spyOn(Object.getPrototypeOf(state) as typeof state, 'isOpen').mockReturnValue(false)
+  const closed = vi.spyOn(Object.getPrototypeOf(state) as typeof state, 'isFormed', 'get').mockReturnValue(false)
   const refusal = await it.world.resolve(
     spaceOf(only)
       .ensure()
       .catch((error: Error) => error.message),
   )
   closed.mockRestore()
-  expect(refusal).toContain('the feature gate "delayed" opens once the cluster has formed and every node supports it')
+  expect(refusal).toContain(NOT_FORMED)
   expect(replicas(it)).toEqual([])
   await it.world.resolve(append(only, 'a', 'one'))
   expect(led(it).map(votersOf)).toEqual([['n1']])

@@ -93,7 +93,6 @@ async function threeNodes(): Promise<BrokerWorld> {
   const it = new BrokerWorld({ seed: 1, nodes: 3 })
   for (const machine of it.machines) it.start(machine)
   await it.untilReady()
-  await until(it, () => it.up.every(({ node }) => node!.ranges.rules().hasHome))
   return it
 }
 

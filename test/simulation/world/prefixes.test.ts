@@ -4,11 +4,11 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { ALL_GATES } from '../../../src/cluster/feature-gates.ts'
 import type { NodeId, TenantId } from '../../../src/domain/ids.ts'
 import { FeatureGateAdmin } from '../../../src/features/ranges/feature-gates.ts'
-import { PrefixCheck } from '../../../src/features/tenant/prefix-check.ts'
+import { PrefixCheck } from '../../../src/features/tenant/migrations/prefix-check.ts'
 import { MetaSettings } from '../../../src/kv/controller/meta-settings.ts'
 import { MetaState } from '../../../src/kv/meta/state.ts'
 import { REASON } from '../../../src/mqtt/codec/index.ts'
-import { recordChecks } from '../../../src/runtime/settings/prefix-gates.ts'
+import { recordChecks } from '../../../src/runtime/migrations/gate-checks.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
@@ -32,7 +32,7 @@ async function upgraded(seed: number, nodes: number, beforeUpgrade: (it: BrokerW
   const it = new BrokerWorld({ seed, nodes, gates })
   // The nodes stand for a release that records no checks.
   const setting = vi
-    .spyOn(await import('../../../src/runtime/settings/prefix-gates.ts'), 'recordChecks')
+    .spyOn(await import('../../../src/runtime/migrations/gate-checks.ts'), 'recordChecks')
     .mockResolvedValue()
   onTestFinished(() => setting.mockRestore())
   for (const machine of it.machines) it.start(machine)

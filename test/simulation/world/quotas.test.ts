@@ -1,12 +1,13 @@
 /** Quotas and limits on a simulated cluster, for every origin of a message. Each test has its own tenant. */
 
 import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { sleep } from '../../../src/base/time/clock.ts'
 import type { TenantId } from '../../../src/domain/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/domain/message.ts'
 import { ApiPublisher } from '../../../src/features/messages/publisher.ts'
 import { FIRING_MS } from '../../../src/inbox/wills/store/will.ts'
 import { WILLS_IN_FLIGHT_MAX } from '../../../src/inbox/wills/timer-pacing.ts'
-import { MetaState } from '../../../src/kv/meta/state.ts'
+import { RoutedClient } from '../../../src/kv/client/routed-client.ts'
 import { fromMessageJson } from '../../../src/mqtt/message-json.ts'
 import type { TenantSettings } from '../../../src/plugin/index.ts'
 import { parseStreamDefinition, STREAMS_PER_TENANT_MAX } from '../../../src/stream/definition.ts'
@@ -94,26 +95,34 @@ describe('stored bytes', () => {
     expect(outcomes.filter(({ status }) => status === 'fulfilled')).toHaveLength(5)
   })
 
-  test.each(['open', 'closed'])(
-    'marks that were written while their gate was %s count against the quota',
-    async (gate) => {
-      const tenant = await tenantWith(`marks-${gate}`, { streamBytesMax: 50 * KIB })
+  test.each(['counted', 'uncounted'])(
+    'marks that were written to a head that is %s count against the quota',
+    async (head) => {
+      const tenant = await tenantWith(`marks-${head}`, { streamBytesMax: 50 * KIB })
       const used = () => it.up.reduce((sum, { node }) => sum + node!.quotas.usage(tenant).streamBytes, 0)
-      const isOpen = vi.spyOn(MetaState.prototype, 'isOpen').mockImplementation(function (this: MetaState, name) {
-        return this.gates.has(name) && (gate === 'open' || name !== 'stream-marks')
+      // Late 0.2.0 did not propose `countMarks`.
+      const { mutate } = RoutedClient.prototype
+      const proposals = vi.spyOn(RoutedClient.prototype, 'mutate').mockImplementation(function (
+        this: never,
+        key,
+        command,
+        options,
+      ) {
+        const isSkipped = head === 'uncounted' && (command as { type: string }).type === 'countMarks'
+        return isSkipped ? sleep(it.world.clock, 100) : mutate.call(this, key, command, options)
       })
-      onTestFinished(() => isOpen.mockRestore())
+      onTestFinished(() => proposals.mockRestore())
       await resolve(createStream(tenant, 0, '#', { retentionMs: 1_000 }))
       for (const i of range(10)) {
         const client = await clientOf(tenant, i, { id: String(i).padEnd(200, 'x'), ...PERSISTENT_SESSION })
         expect((await resolve(client.publish('t', '', { qos: 2 }))).code).toBe(0)
       }
       await it.world.run(4_000)
-      expect([streamBytes(tenant), used() > 0]).toEqual([0, gate === 'open'])
-      isOpen.mockRestore()
+      expect([streamBytes(tenant), used() > 0]).toEqual([0, head === 'counted'])
+      proposals.mockRestore()
       await it.world.run(2_000)
-      // Marks from before the gate are estimated.
-      expect(used()).toBeGreaterThanOrEqual(10 * (gate === 'open' ? 200 : 64))
+      // Uncounted marks are estimated.
+      expect(used()).toBeGreaterThanOrEqual(10 * (head === 'counted' ? 200 : 64))
     },
   )
 

@@ -1,13 +1,13 @@
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
-import { ALL_GATES, type Gate } from '../../../src/cluster/feature-gates.ts'
+import { ALL_GATES } from '../../../src/cluster/feature-gates.ts'
 import { Router } from '../../../src/mqtt/routing/router.ts'
 import { fewerInCi } from '../../suite/long.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient } from './scripted-client.ts'
 import { BrokerWorld } from './world.ts'
 
-async function cluster(gates: readonly Gate[] = ALL_GATES, nodes = 3) {
+async function cluster(gates = ALL_GATES, nodes = 3) {
   onTestFinished(() => void vi.restoreAllMocks())
   const it = new BrokerWorld({ seed: 1, nodes, gates })
   for (const machine of it.machines) it.start(machine)

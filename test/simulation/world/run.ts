@@ -1,4 +1,5 @@
-import { ALL_GATES, type GateRelease, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
+import { ALL_GATES } from '../../../src/cluster/feature-gates.ts'
+import { type GateRelease, gatesOfRelease } from '../../support/released-gates.ts'
 import { Checks } from './checks.ts'
 import { Device } from './device.ts'
 import { checkDisk } from './disks.ts'

@@ -10,7 +10,7 @@ export async function saveRules(it: BrokerWorld, rules: readonly object[], tenan
   const metas = it.up.map(
     ({ node }) => new MetaSettings({ meta: node!.ranges.metaRanges, local: node!.ranges.meta }, node!.clock),
   )
-  await metas[0]!.requireGate('rules', 'Cannot store rules yet')
+  await metas[0]!.requireFormed('Cannot store rules yet')
   const expected = metas[0]!.state.setting(RULES_SECTION, keyOf(tenant))?.version ?? 0
   await writeList(
     metas[0]!,

@@ -1,14 +1,16 @@
 /** With default settings, a session keeps every message and lasts as long as its client asks, also after an upgrade. */
+
 import type { IConnectPacket } from 'mqtt-packet'
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { BACKEND_RULES } from '../../../src/auth/builtin/first-user.ts'
 import { decodeRole, encodeRole } from '../../../src/auth/builtin/records.ts'
-import { ALL_GATES, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
+import { ALL_GATES } from '../../../src/cluster/feature-gates.ts'
 import type { InboxId, TenantId } from '../../../src/domain/ids.ts'
 import { REASON } from '../../../src/mqtt/codec/index.ts'
-import * as prefixGates from '../../../src/runtime/settings/prefix-gates.ts'
+import * as prefixGates from '../../../src/runtime/migrations/gate-checks.ts'
 import { FORMER_BACKEND_LIMITS } from '../../../src/tenant/former-defaults.ts'
 import { fewerInCi } from '../../suite/long.ts'
+import { gatesOfRelease } from '../../support/released-gates.ts'
 import type { Machine } from './node.ts'
 import { connected, numbers, ScriptedClient, TENANT } from './scripted-client.ts'
 import { configOf } from './setup.ts'

@@ -2,8 +2,9 @@
 
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { NoAuth } from '../../../src/auth/none.ts'
-import { ALL_GATES, gatesOfRelease } from '../../../src/cluster/feature-gates.ts'
+import { ALL_GATES } from '../../../src/cluster/feature-gates.ts'
 import type { TenantId } from '../../../src/domain/ids.ts'
+import { gatesOfRelease } from '../../support/released-gates.ts'
 import type { Machine } from './node.ts'
 import { connected, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
 import { STORING_MS } from './setup.ts'
@@ -12,7 +13,7 @@ import { BrokerWorld } from './world.ts'
 async function started(release: Parameters<typeof gatesOfRelease>[0], nodes: number): Promise<BrokerWorld> {
   // The released versions record nothing about the gate.
   const record = vi
-    .spyOn(await import('../../../src/runtime/settings/prefix-gates.ts'), 'recordChecks')
+    .spyOn(await import('../../../src/runtime/migrations/gate-checks.ts'), 'recordChecks')
     .mockResolvedValue()
   onTestFinished(() => record.mockRestore())
   const it = new BrokerWorld({ seed: 1, nodes, gates: gatesOfRelease(release) })
@@ -39,7 +40,7 @@ async function renamedAfterUpgrade(it: BrokerWorld) {
   await it.world.resolve((await connected(it, machine!, { id: 'publisher' })).publish('t', 'queued'))
   it.declare(ALL_GATES)
   await restartAll(it)
-  expect(machine!.node!.ranges.meta.state.isOpen('session-owners')).toBe(true)
+  expect(machine!.node!.ranges.meta.state.isFormed).toBe(true)
   const device = new ScriptedClient(it, machine!)
   const { code, present } = await it.world.resolve(device.connect('device', login('token-2')))
   await it.world.run(1_000)

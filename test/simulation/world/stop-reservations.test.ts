@@ -1,7 +1,6 @@
 import { expect, test } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
-import { ALL_GATES } from '../../../src/cluster/feature-gates.ts'
 import type { Member } from '../../../src/cluster/member-list.ts'
 import { NodeNames } from '../../../src/cluster/node-names.ts'
 import { RESERVATION_MS, StopPermission } from '../../../src/features/maintenance/stop-permission.ts'
@@ -11,9 +10,9 @@ import { MetaSettings } from '../../../src/kv/controller/meta-settings.ts'
 import { reservedNodes } from '../../../src/kv/controller/stop-reservations.ts'
 import { seeds } from '../simulator/seeds.ts'
 import type { Machine } from './node.ts'
-import { FIVE_META_VOTERS, settle, settledCluster, votersFor } from './settled-cluster.ts'
+import { FIVE_META_VOTERS, settledCluster, votersFor } from './settled-cluster.ts'
 import { led, setRule, until, votersOf } from './spread-cluster.ts'
-import { BrokerWorld } from './world.ts'
+import type { BrokerWorld } from './world.ts'
 
 /**
  * Builds the node's service, which the simulated node leaves out. It reads the other nodes' replicas directly.
@@ -180,14 +179,4 @@ test('while one of three nodes is dead, a late response of either other node giv
     const result = await it.world.resolve(permissionOf(it, self, busy).request())
     expect(result).toMatchObject({ safe: false, ranges: expect.arrayContaining(['inbox-1']) })
   }
-})
-
-test('while the gate is closed, the check alone decides and nothing is stored', async () => {
-  const gates = ALL_GATES.filter((gate) => gate !== 'stop-reservations')
-  const it = await settle(new BrokerWorld({ seed: 1, nodes: 3, gates }))
-  const [first, second] = it.machines as [Machine, Machine]
-  expect(await request(it, first)).toMatchObject({ safe: true, reserved: false })
-  expect(first.node!.ranges.meta.state.settings.has('stop')).toBe(false)
-  it.kill(first)
-  expect(await permitted(it, [second])).toEqual([])
 })

@@ -2,6 +2,7 @@
 
 import { afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
+import { NOT_FORMED } from '../../../src/cluster/feature-gates.ts'
 import type { TenantId } from '../../../src/domain/ids.ts'
 import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/domain/message.ts'
 import { streamInbox } from '../../../src/domain/stream-inbox.ts'
@@ -327,12 +328,9 @@ describe('changes', () => {
     expect(await payloadsOf(stream)).toEqual(['live'])
   })
 
-  test('nothing is stored while the feature gate is closed', async () => {
-    const { isOpen } = MetaState.prototype
-    vi.spyOn(MetaState.prototype, 'isOpen').mockImplementation(function (this: MetaState, gate) {
-      return gate !== 'streams' && isOpen.call(this, gate)
-    })
-    await expect(create('gated', ['gated'])).rejects.toThrow('the feature gate "streams" opens once')
+  test('nothing is stored until the cluster has formed', async () => {
+    vi.spyOn(MetaState.prototype, 'isFormed', 'get').mockReturnValue(false)
+    await expect(create('gated', ['gated'])).rejects.toThrow(NOT_FORMED)
     const { name: _, ...options } = define('gated', ['gated'])
     catalogOf(2).configure({ gated: options })
     await it.world.run(3_000)

@@ -30,7 +30,7 @@ test('the balancers split a growing partition, and merge its ranges once the ret
   const machine = it.machines[0]!
   it.start(machine)
   await it.untilReady()
-  await until(it, () => machine.node!.ranges.meta.state.isOpen('streams'))
+  await until(it, () => machine.node!.ranges.meta.state.isFormed)
   await setRule(it, 'coolDownMs', '500')
   await setRule(it, 'mergeCoolDownMs', '1000')
   await setRule(it, 'services.stream.mergeBytes', `${4 * MIB}`)

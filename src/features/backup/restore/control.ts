@@ -10,7 +10,6 @@ import type { CountLimit, MetaSettings } from '../../../kv/controller/meta-setti
 import type { SettingChange } from '../../../kv/meta/index.ts'
 import type { Barriers } from '../../../mqtt/index.ts'
 import type { RESTORE_STATE } from '../schemas.ts'
-import { mayUse } from './older-releases.ts'
 import {
   ALL_DONE,
   DONE_SECTION,
@@ -61,7 +60,7 @@ export class RestoreControl {
 
   /** @param tenants null for all. With `finished`, these no longer wait for `node.awaitRestore`. */
   async advance(id: string, phase: RestorePhase, tenants: readonly string[] | null): Promise<RestoreState> {
-    const { meta, clock } = this.#parts
+    const { clock } = this.#parts
     const backup = nameOf(id)
     const invalid = tenants?.find((each) => !isTenantName(each))
     if (invalid !== undefined)
@@ -69,7 +68,7 @@ export class RestoreControl {
     return await this.#change({ backup, phase }, async () => {
       const { record, set } = await this.#read(backup)
       const removal = record === null ? [] : [set(null)]
-      const before = record !== null && !hasLapsed(record, meta.state, clock.now()) ? record : null
+      const before = record !== null && !hasLapsed(record, clock.now()) ? record : null
       // An earlier run has written a part of this backup, so only its end or a cancellation lifts the barrier.
       const hasWritten = before?.phase === 'writing' && before.untilMs === undefined
       // That run may have selected other tenants of the backup, which are still half restored.
@@ -80,14 +79,12 @@ export class RestoreControl {
       if (before?.phase === 'writing' && phase !== 'writing')
         return hasWritten || phase === 'abandoned' ? [] : [set({ ...before, untilMs: this.#leaseEnd() })]
       if (phase === 'abandoned') return removal
-      // A node of an earlier release would write batches without ending the lease.
-      const isLease = !hasWritten && (await mayUse(meta, 'restore-lease'))
       const sinceMs = before?.sinceMs ?? Math.floor(civilNow(clock))
       const change = set({
         phase,
         tenants: tenants && [...others, ...tenants],
         sinceMs,
-        untilMs: isLease ? this.#leaseEnd() : undefined,
+        untilMs: hasWritten ? undefined : this.#leaseEnd(),
       })
       return record === null ? [...this.#makeRoom(), change] : [change]
     })
@@ -98,9 +95,8 @@ export class RestoreControl {
    * Any other renews the lease.
    */
   async beforeBatch(id: string, writes: boolean): Promise<void> {
-    const { meta, clock } = this.#parts
+    const { clock } = this.#parts
     const backup = nameOf(id)
-    if (!meta.state.isOpen('restore-lease')) return
     const changesOf = async () => {
       const { record, set } = await this.#read(backup)
       if (record?.untilMs === undefined) return []
@@ -145,7 +141,7 @@ export class RestoreControl {
     const stored = [...(meta.state.settings.get(RESTORES_SECTION)?.values() ?? [])]
     if (stored.length < RESTORES_MAX) return []
     return stored
-      .filter(({ value }) => hasLapsed(decodeRestore(value), meta.state, clock.now()))
+      .filter(({ value }) => hasLapsed(decodeRestore(value), clock.now()))
       .map(({ name, version }) => ({ section: RESTORES_SECTION, name, value: null, expected: version }))
   }
 
@@ -161,7 +157,7 @@ export class RestoreControl {
   async #change(fields: object, changesOf: () => Promise<SettingChange[]>): Promise<RestoreState> {
     const { meta, barriers, awaitRevision, log } = this.#parts
     const refusals = () => barriers.health().flatMap(({ part, message }) => (part === 'restore' ? message : []))
-    if (!(await mayUse(meta, 'restore-barrier'))) return { isEnabled: false, unreachable: [], refusals: refusals() }
+    await meta.requireFormed('Cannot restore yet')
     const revision = await this.#commit(changesOf)
     if (revision !== null) log.info(fields, 'Restore changed its phase')
     return { isEnabled: true, unreachable: await awaitRevision(revision ?? meta.state.revision), refusals: refusals() }

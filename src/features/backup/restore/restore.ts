@@ -1,10 +1,10 @@
 import { BrokerError } from '../../../base/errors.ts'
-import { type Gate, gateClosed } from '../../../cluster/feature-gates.ts'
+import { gateClosed } from '../../../cluster/feature-gates.ts'
 import { DELETIONS_SECTION } from '../../../kv/meta/tenant-deletions.ts'
 import { decodeRecords } from '../format/index.ts'
 import { RecordSequence } from '../format/validation.ts'
 import { checkScope } from '../scope.ts'
-import type { RestoreParts, RestoreStep } from '../stage.ts'
+import { metaSettingsOf, type RestoreParts, type RestoreStep } from '../stage.ts'
 import { removeGatedFields } from './older-releases.ts'
 import { type RestoreOptions, RestoreReport } from './report.ts'
 import { inClusterTime } from './times.ts'
@@ -26,7 +26,7 @@ export async function restoreBatch(
   options: RestoreOptions,
   charge?: (bytes: number) => void,
 ): Promise<RestoreReport> {
-  checkGate(parts, 'backup')
+  await metaSettingsOf(parts).requireFormed('Cannot restore yet')
   const { format } = parts
   const records = decodeRecords(format, block, charge)
   if (records.length > BATCH_RECORDS_MAX) {
@@ -35,12 +35,13 @@ export async function restoreBatch(
   const sequence = new RecordSequence(format, { id: options.backup, createdAtMs: 0, source: '', tenant: null })
   for (const record of records) sequence.add(record)
   if (options.tenant !== undefined) checkScope(format, records, options.tenant)
-  for (const gate of format.stages.flatMap((stage) => stage.requiredGates?.(records) ?? [])) checkGate(parts, gate)
+  for (const gate of format.stages.flatMap((stage) => stage.requiredGates?.(records) ?? []))
+    if (!parts.meta.state.isOpen(gate)) throw gateClosed(gate, 'Cannot restore yet')
   for (const record of records) checkNotDeleting(parts, format.tenantOf(record))
   removeGatedFields(parts, records)
   const report = new RestoreReport(format)
-  const step: RestoreStep = { parts, records, isCivil: parts.meta.state.isOpen('civil-time'), options, report }
-  if (step.isCivil) step.records = await inClusterTime(step)
+  const step: RestoreStep = { parts, records, options, report }
+  step.records = await inClusterTime(step)
   for (const stage of format.stages) {
     await stage.restore?.(step, parts.features)
     if (stage.passOn) step.records = await stage.passOn(step, parts.features)
@@ -51,9 +52,4 @@ export async function restoreBatch(
 function checkNotDeleting({ meta: { state } }: RestoreParts, tenant: string | null | undefined): void {
   if (!tenant || state.setting(DELETIONS_SECTION, tenant) === null) return
   throw new BrokerError('CONFLICT', `Cannot restore tenant "${tenant}" while it is being deleted: try again afterwards`)
-}
-
-function checkGate({ meta: { state } }: RestoreParts, gate: Gate): void {
-  if (state.cluster === null) throw new BrokerError('UNAVAILABLE', 'Cannot restore: the node is not in a cluster yet')
-  if (!state.isOpen(gate)) throw gateClosed(gate, 'Cannot restore yet')
 }

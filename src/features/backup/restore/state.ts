@@ -13,7 +13,7 @@ import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
 import { jsonFields } from '../../../base/text/json.ts'
 import type { Clock } from '../../../base/time/clock.ts'
 import type { MetaAccess } from '../../../kv/controller/meta-settings.ts'
-import { GATE_HOLD, isKeptClosed, type MetaState } from '../../../kv/meta/index.ts'
+import { GATE_HOLD, type MetaState } from '../../../kv/meta/index.ts'
 import type { Barrier, Barriers } from '../../../mqtt/index.ts'
 
 /** How long a restore that has written nothing keeps its barrier after its last request. */
@@ -29,7 +29,7 @@ export interface RestoreRecord {
   tenants: readonly string[] | null
   /** In civil time. */
   sinceMs: number
-  /** The end of the lease, in cluster time (feature gate `restore-lease`). Absent once the restore has written. */
+  /** The end of the lease, in cluster time. Absent once the restore has written. */
   untilMs?: number | undefined
 }
 
@@ -53,22 +53,20 @@ export function decodeRestore(value: Uint8Array): RestoreRecord {
 }
 
 /** True if a restore has ended without writing. A check that an earlier release has left behind has no lease. */
-export function hasLapsed({ phase, untilMs }: RestoreRecord, state: MetaState, nowMs: number): boolean {
-  return untilMs === undefined ? phase === 'checking' && state.isOpen('restore-lease') : untilMs <= nowMs
+export function hasLapsed({ phase, untilMs }: RestoreRecord, nowMs: number): boolean {
+  return untilMs === undefined ? phase === 'checking' : untilMs <= nowMs
 }
 
 /** Returns the restores that refuse clients, by the id of their backup. */
 export function activeRestores(state: MetaState, nowMs: number): [string, RestoreRecord][] {
   return [...(state.settings.get(RESTORES_SECTION)?.values() ?? [])]
     .map(({ name, value }): [string, RestoreRecord] => [name, decodeRestore(value)])
-    .filter(([, record]) => !hasLapsed(record, state, nowMs))
+    .filter(([, record]) => !hasLapsed(record, nowMs))
 }
 
 /** @param awaitsRestore the configuration key `node.awaitRestore` */
 function waitBarriers(state: MetaState, awaitsRestore: boolean): Barrier[] {
-  // While an upgrade keeps the gate closed, nothing could end the wait.
-  if (!awaitsRestore || state.setting(DONE_SECTION, ALL_DONE) !== null || isKeptClosed(state, 'restore-barrier'))
-    return []
+  if (!awaitsRestore || state.setting(DONE_SECTION, ALL_DONE) !== null) return []
   const except = [...(state.settings.get(DONE_SECTION)?.keys() ?? [])].map((name) => name.slice(TENANT_DONE.length))
   const whose = except.length === 0 ? '' : ` of all but ${nameTenants(except)}`
   const notice = `Waiting for a restore (node.awaitRestore): clients and publishes${whose} are refused. Run \`flockmq restore FILE\`, or \`flockmq restore --cancel\` to serve without one`

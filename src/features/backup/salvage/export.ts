@@ -10,8 +10,8 @@ import { SALVAGED } from './key-spaces.ts'
 const SCOPE = { tenant: null, withSecrets: true }
 
 /**
- * Yields the records of all backup stages, whatever the feature gates say, because those may be lost. A record that a
- * restore would refuse is reported and left out, with its children.
+ * Yields the records of all backup stages. A record that a restore would refuse is
+ * reported and left out, with its children.
  */
 export async function* exportRecords(
   parts: ExportParts,
@@ -20,7 +20,7 @@ export async function* exportRecords(
 ): AsyncGenerator<BackupRecord> {
   const { format, clock } = parts
   const sequence = new RecordSequence(format, header)
-  const convert = toBackupRecord(format, clock, true)
+  const convert = toBackupRecord(format, clock)
   const records: BackupRecord[] = []
   let isParentLeftOut = false
   const add = (stored: BackupRecord): void => {
@@ -43,10 +43,7 @@ export async function* exportRecords(
     do {
       try {
         // Only the stages of settings check `isFull`, and those are in memory anyway.
-        position = await stage.export!.read(
-          { parts, scope: SCOPE, position, isCivil: true, add, isFull: () => false },
-          parts.features,
-        )
+        position = await stage.export!.read({ parts, scope: SCOPE, position, add, isFull: () => false }, parts.features)
       } catch (error) {
         position = null
         findings.add('missing', `the rest of the backup's section "${stage.name}": ${errorMessage(error)}`)

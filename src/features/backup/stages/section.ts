@@ -21,10 +21,8 @@ export interface SectionBackup extends Pick<RecordType, 'field' | 'label'> {
   type: string
   /** The byte that stands for the stage in a cursor. */
   code: number
-  /** The section is exported and restored only while this feature gate is open. */
-  gate: Gate
-  /** Returns the further gates that must be open to restore a record. */
-  gatesOf?(record: SectionRecord): Gate[]
+  /** A new section is exported and restored only while this feature gate is open. */
+  gate?: Gate
   /** The limits that the section's other writes obey. A restore fails at the first record that would exceed one. */
   limits?(state: MetaState): readonly CountLimit[]
   /** Throws if the record must not be stored. Only the message of a BrokerError is shown, as others may quote the value. */
@@ -88,9 +86,7 @@ export function sectionStage(declared: SectionBackup): BackupStage {
           step.add({ type: type.name, tenant, name, value: toBackup(value) } as BackupRecord)
         }),
     },
-    requiredGates: (records) => [
-      ...new Set(records.filter(isOwn).flatMap((record) => [gate, ...(declared.gatesOf?.(record) ?? [])])),
-    ],
+    requiredGates: (records) => (gate !== undefined && records.some(isOwn) ? [gate] : []),
     async restore(step) {
       for (const record of step.records.filter(isOwn)) await restoreOne(step, record)
     },

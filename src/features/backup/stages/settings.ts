@@ -1,7 +1,6 @@
 /** Backs up the sections of the meta range that the released format stores under one record type, `setting`. */
 
 import { BrokerError } from '../../../base/errors.ts'
-import type { Gate } from '../../../cluster/feature-gates.ts'
 import { ANY_KEY } from '../../../kv/controller/meta-settings.ts'
 import type { Setting } from '../../../kv/meta/index.ts'
 import { type BackupRecord, backupMessage, named, type RecordType, type SettingRecord } from '../format/index.ts'
@@ -19,8 +18,6 @@ export interface SettingBackup {
   tenantOf?(name: string): string | null
   /** Whether a record must be in the same restore batch as the one before it. */
   staysWith?(name: string, previous: BackupRecord): boolean
-  /** While this gate is closed, a batch with a record of the section is refused. */
-  gate?: Gate
   /** Returns the settings to export, sorted by name. Default: all of them, or in a tenant's backup the one with its name. */
   select?(step: ExportStep): Iterable<Setting>
   /** Returns the records of other sections that directly follow a setting in the backup. */
@@ -67,9 +64,6 @@ export function settingsStage(declared: readonly SettingBackup[]): BackupStage {
             step.add({ type: 'setting', section: section as SettingRecord['section'], name, value })
         }),
     },
-    requiredGates: (records) => [
-      ...new Set(ofType(records, 'setting').flatMap(({ section }) => sections.get(section)?.gate ?? [])),
-    ],
     restore: (step) => restoreSettings(step, sections),
   }
 }

@@ -24,8 +24,8 @@ import {
 } from '../stage.ts'
 import { textOf } from './section.ts'
 
-/** Declares a table. Its `requiredGates` gets all records of a batch, as that of any stage does. */
-export interface TableBackup extends Pick<BackupStage, 'requiredGates'> {
+/** Declares a table. */
+export interface TableBackup {
   table: RecordTable
   /** The byte that stands for the table in a cursor. Tables are exported in the order of their codes. */
   code: number
@@ -72,7 +72,6 @@ export function tableStages(tables: readonly TableBackup[]): BackupStage[] {
         name: declared.table,
         order: 20,
         export: { code: declared.code, read: (step) => exportRows(step, declared) },
-        requiredGates: (records) => declared.requiredGates?.(records) ?? [],
       }),
     )
   return [{ name: 'rows', order: 20, types: [ROW], restore: (step) => restoreRows(step, tables) }, ...exports]

@@ -39,7 +39,7 @@ export function agreedFields(state: MetaState, kind: string, record: FileRecord)
 
 /** Returns the subjects, such as streams or tenants, that have an agreed value in the current metadata. */
 export async function agreedSubjects(meta: MetaSettings): Promise<{ kind: string; key: string }[]> {
-  await meta.requireGate('stored-settings', 'The cluster does not record configuration files yet')
+  await meta.requireFormed('The cluster does not record configuration files yet')
   if (!(await meta.catchUp()))
     throw new BrokerError('UNAVAILABLE', "This node's copy of the cluster metadata is behind")
   return [...allRecords(meta.state)].filter(({ kind, record }) => agreedFields(meta.state, kind, record).length > 0)

@@ -94,7 +94,7 @@ export class FirstUserFile {
 
   #inForce(): Fields {
     const { state } = this.#parts.meta
-    return (state.isOpen('stored-settings') ? fileRecord(state, FIRST_USER_KIND, KEY)?.value : this.#last) ?? {}
+    return (state.isFormed ? fileRecord(state, FIRST_USER_KIND, KEY)?.value : this.#last) ?? {}
   }
 
   #isEdited(field: string): boolean {

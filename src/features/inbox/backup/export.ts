@@ -6,7 +6,7 @@ import { connectorInboxPrefix, parseConnectorInbox } from '../../../domain/conne
 import type { TenantId } from '../../../domain/ids.ts'
 import { type ExportedInbox, type ExportPosition, ownerNameOf } from '../../../inbox/index.ts'
 import type { MetaState } from '../../../kv/meta/index.ts'
-import { predatesSessionOwners } from '../../../runtime/settings/prefix-gates.ts'
+import { predatesSessionOwners } from '../../../runtime/migrations/gate-checks.ts'
 import type { BackupRecord, QueuedRecord, QueueOwner } from '../../backup/format/index.ts'
 import { hasAny } from '../../backup/restore/times.ts'
 import type { ExportParts, ExportStep } from '../../backup/stage.ts'

@@ -2,7 +2,7 @@
 import type { TenantId } from '../../../domain/ids.ts'
 import type { BackupHeader, BackupRecord } from '../../backup/format/index.ts'
 import { type BackupStage, metaSettingsOf, ofType, type RestoreStep } from '../../backup/stage.ts'
-import { explicitValue, storeUnlessExplicit } from '../../tenant/prefix-check.ts'
+import { explicitValue, storeUnlessExplicit } from '../../tenant/migrations/prefix-check.ts'
 import { hasQueues } from './export.ts'
 
 /** This stage runs after the tenants' settings, and before their sessions. */

@@ -18,12 +18,10 @@ import {
   type RestoredEntry,
   type RestoredSession,
   type RestorePart,
-  storableLimits,
 } from '../../../inbox/index.ts'
 import { queueLimitsOf } from '../../../mqtt/subscriptions/session-routes.ts'
 import { FORMER_SESSION_EXPIRY_SECONDS } from '../../../tenant/former-defaults.ts'
 import type { BackupRecord, QueuedRecord, QueueOwner, SessionRecord } from '../../backup/format/index.ts'
-import { mergeIntoQueue, type SharedOutcome } from '../../backup/restore/older-releases.ts'
 import { type Outcome, predicted, type RestoreOptions, type RestoreReport } from '../../backup/restore/report.ts'
 import type { RestoreParts, RestoreStep } from '../../backup/stage.ts'
 import { admission, findConnector } from '../../connectors/backup.ts'
@@ -128,6 +126,16 @@ function restoreSessions(
   )
 }
 
+interface SharedOutcome {
+  outcome: Outcome
+  /** The number of the part's messages that the queue still had. */
+  present?: number
+}
+
+function mergeIntoQueue({ inbox }: RestoreParts, key: InboxKey, part: RestorePart): Promise<SharedOutcome> {
+  return inbox.merge(key, { ...part, extension: { keepsPlaces: true } })
+}
+
 async function restoreShared(
   parts: RestoreParts,
   owner: Exclude<QueueOwner, SessionRecord>,
@@ -211,7 +219,7 @@ function sessionOf(record: SessionRecord, parts: RestoreParts): RestoredSession 
     protocol,
     expirySeconds: hasFormerDefault ? parts.settings.of(record.tenant).sessionExpirySecondsMax : expirySeconds,
     disconnectedAtMs,
-    limits: storableLimits(limits, parts.meta.state),
+    limits,
     receivedPacketIds,
   }
   if (record.ownsClientId) session.ownsClientId = true

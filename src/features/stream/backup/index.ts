@@ -1,6 +1,5 @@
 import { nullIfNotFound } from '../../../base/errors.ts'
-import { topicPrefixOf } from '../../../stream/index.ts'
-import { type BackupStage, ofType, positionAt } from '../../backup/stage.ts'
+import { type BackupStage, positionAt } from '../../backup/stage.ts'
 import { exportStreams, type StreamExportParts } from './export.ts'
 import { positionProblem, STREAM, STREAM_MESSAGE } from './records.ts'
 import { clampPositions, restoreStreams, type StreamRestoreParts, withRestoredPositions } from './restore.ts'
@@ -12,13 +11,7 @@ export const STREAM_BACKUP: BackupStage<{ streams: StreamExportParts & StreamRes
   types: [STREAM, STREAM_MESSAGE],
   export: {
     code: 10,
-    gate: 'streams',
     read: async (step, { streams }) => positionAt(await exportStreams(step, streams)),
-  },
-  requiredGates(records) {
-    const readers = ofType(records, 'subscription').filter(({ position }) => position !== undefined)
-    if (readers.some(({ filter }) => topicPrefixOf(filter) !== '')) return ['streams', 'stream-prefix']
-    return readers.length > 0 || records.some(({ type }) => type === 'stream') ? ['streams'] : []
   },
   restore: (step, { streams }) => restoreStreams(step, streams),
   async hasTimedData(_, { streams: { catalog, store } }) {

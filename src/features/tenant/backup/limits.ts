@@ -25,8 +25,6 @@ async function restoreLimit(step: RestoreStep, record: SettingRecord): Promise<v
   if (limit === null) throw invalidRecord(step, record, 'it is not a number')
   if (name === undefined || limit > CLUSTER_LIMITS[name].max)
     return report.leaveOut(record, 'this version does not support it')
-  if (!meta.state.isOpen('tenant-lifecycle'))
-    return report.leaveOut(record, `the feature gate "tenant-lifecycle" is not open`)
   const stored = await meta.read(LIMITS_SECTION, name)
   const outcome =
     stored !== null && clusterLimitOf(meta.state, name) >= limit ? 'present' : outcomeOf(stored, record.value, options)

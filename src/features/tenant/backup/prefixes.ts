@@ -7,17 +7,17 @@ import { isMapping } from '../../../base/options/mapping.ts'
 import { jsonFields } from '../../../base/text/json.ts'
 import type { TenantId } from '../../../domain/ids.ts'
 import { parseSharedFilter } from '../../../domain/topic.ts'
-import { DEFAULT_PREFIXES, gateOfSetting, PREFIX_LEVELS } from '../../../tenant/index.ts'
+import { DEFAULT_PREFIXES, PREFIX_LEVELS } from '../../../tenant/index.ts'
 import type { BackupRecord } from '../../backup/format/index.ts'
 import { type BackupStage, metaSettingsOf, type RestoreStep } from '../../backup/stage.ts'
-import { explicitValue, storeUnlessExplicit } from '../prefix-check.ts'
+import { explicitValue, storeUnlessExplicit } from '../migrations/prefix-check.ts'
 
 /** This stage runs after the tenants' settings, and before all records that have topics. */
 export const PREFIX_STAGE: BackupStage = { name: 'prefixes', order: 30, restore: keepPrefixesOrdinary }
 
 /**
  * Turns a feature off for each tenant that has an ordinary subscription or a retained message under its prefix among the
- * records. If the feature's gate is closed, this is left to the check that runs when the gate opens.
+ * records.
  */
 async function keepPrefixesOrdinary({ parts, records, options, report }: RestoreStep): Promise<void> {
   const meta = metaSettingsOf(parts)
@@ -25,7 +25,7 @@ async function keepPrefixesOrdinary({ parts, records, options, report }: Restore
     const stage = parts.format.stages.find(({ prefix }) => prefix?.setting === setting)
     const prefix = `${PREFIX_LEVELS[setting]}/`
     const users = records.filter((record) => topicsOf(record).some((topic) => topic.startsWith(prefix)))
-    if (users.length === 0 || !meta.state.isOpen(gateOfSetting(setting)!)) continue
+    if (users.length === 0) continue
     // An earlier batch may have restored the tenant's settings through another node.
     await meta.catchUp()
     for (const tenant of new Set(users.map((record) => parts.format.tenantOf(record) as TenantId))) {

@@ -11,8 +11,6 @@ export const STATES: SettingBackup = {
   section: STATE_SECTION,
   describe: (name) => named('the suspension of tenant', name),
   tenantOf: (name) => name,
-  // Skipping a suspension would grant access.
-  gate: 'tenant-lifecycle',
   restore: restoreState,
 }
 

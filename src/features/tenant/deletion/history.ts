@@ -2,13 +2,12 @@
  * When the tenants of a name were deleted. It tells a restore whether the name can have another owner than in the backup.
  * Like usage, it outlives the tenant, but it does not expire.
  *
- *     table `usage`, no tenant   deleted/<tenant>   a {@link NameHistory} as JSON (feature gate `tenant-history`)
+ *     table `usage`, no tenant   deleted/<tenant>   a {@link NameHistory} as JSON
  */
 import { asBuffer } from '../../../base/bytes/binary.ts'
 import { BrokerError } from '../../../base/errors.ts'
 import { jsonFields } from '../../../base/text/json.ts'
 import type { RecordStore } from '../../../kv/client/record-store.ts'
-import type { MetaSettings } from '../../../kv/controller/meta-settings.ts'
 import type { RecordPosition } from '../../../kv/records/index.ts'
 import { OPERATORS_LOG, TENANT_DELETION } from '../../audit/entries.ts'
 
@@ -24,11 +23,9 @@ const AUDIT_PAGE = 500
 
 export class DeletionHistory {
   readonly #records: RecordStore
-  readonly #meta: MetaSettings
 
-  constructor(records: RecordStore, meta: MetaSettings) {
+  constructor(records: RecordStore) {
     this.#records = records
-    this.#meta = meta
   }
 
   /** Reads this node's copy. */
@@ -43,7 +40,6 @@ export class DeletionHistory {
 
   /** Stores a deletion, unless it is known, and the backup that has undone it. */
   async add(tenant: string, atMs: number, restoredFrom: string | null = null): Promise<void> {
-    if (!this.#meta.state.isOpen('tenant-history')) return
     await this.#records.sync()
     const expected = this.#records.get(keyOf(tenant))?.version ?? 0
     const deletedAtMs = [...new Set([...this.of(tenant).deletedAtMs, atMs])].sort((a, b) => a - b)
@@ -54,7 +50,7 @@ export class DeletionHistory {
       throw new BrokerError('UNAVAILABLE', `Another request is deleting or restoring tenant "${tenant}": retry`)
   }
 
-  /** Returns the time of each name's last deletion in the audit log, which also has those from before the gate opened. */
+  /** Returns the time of each name's last deletion in the audit log, which also has those of 0.6.0. */
   async audited(): Promise<Map<string, number>> {
     const found = new Map<string, number>()
     let after: RecordPosition | null = null

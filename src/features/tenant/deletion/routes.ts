@@ -3,7 +3,7 @@ import { DELETION } from '../schemas.ts'
 import type { DeletionAdmin } from './admin.ts'
 
 export function tenantDeletionRoutes(admin: DeletionAdmin) {
-  const requires = { gate: 'tenant-lifecycle', problem: 'Cannot delete a tenant yet' } as const
+  const requires = { problem: 'Cannot delete a tenant yet' }
   return [
     route('GET /tenants/{tenant}/deletion', {
       role: 'read',

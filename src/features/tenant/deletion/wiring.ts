@@ -51,7 +51,7 @@ export function startTenantDeletion(parts: NodeParts): TenantDeletion {
     const member = cluster.underlay.member(id)
     return member === null || member.stopped || member.state === 'dead' || member.state === 'left'
   }
-  const history = new DeletionHistory(records, meta)
+  const history = new DeletionHistory(records)
   const driver = new DeletionDriver({ meta, data, work, history, isLeader, isDown, clock, log }, ranges.meta)
   const acknowledger = startAcknowledger(parts, meta, data, work)
   stops.push(async () => {

@@ -8,14 +8,13 @@ import {
   encodeToken,
   encodeUser,
 } from '../../../auth/builtin/records.ts'
-import type { Gate } from '../../../cluster/feature-gates.ts'
 import type { RowRecord } from '../../backup/format/index.ts'
-import { ofType, type RestoreStep } from '../../backup/stage.ts'
+import type { RestoreStep } from '../../backup/stage.ts'
 import { rowOf, type TableBackup } from '../../backup/stages/tables.ts'
 import { newerQueueLimits } from '../user-input.ts'
 import { DEFAULT_ROLE_STAGE } from './default-role.ts'
 import { FIRST_USER_STAGE, supersedesFirstUser } from './first-user.ts'
-import { isNetworkLimited, limitedTable, toBackupRow } from './networks.ts'
+import { limitedTable, toBackupRow } from './networks.ts'
 import { passwordFields, restoredMark } from './passwords.ts'
 
 const ROLES: TableBackup = {
@@ -37,8 +36,6 @@ const USERS: TableBackup = {
     const fields = await passwordFields(parts, users)
     return users.map((user) => toBackupRow(Object.assign(rowOf(user), fields.get(user))))
   },
-  // Skipping the `networks` of a user or role would grant access. Other limits are skipped while their gate is closed.
-  requiredGates: (records) => (ofType(records, 'row').some(isNetworkLimited) ? ['queue-limits', 'user-networks'] : []),
   toStored: withStorableLimits,
   supersedes: supersedesFirstUser,
   writeWith: restoredMark,
@@ -52,14 +49,9 @@ export const USERS_BACKUP = { tables: [ROLES, USERS, TOKENS], stages: [FIRST_USE
 function withStorableLimits({ parts, report }: RestoreStep, row: RowRecord, value: Uint8Array): Uint8Array {
   const { limits, initial, ...rest } = JSON.parse(Buffer.from(value).toString())
   if (limits === undefined) return value
-  const isSkipped = (gate: Gate, what: string): boolean => {
-    if (parts.meta.state.isOpen(gate)) return false
-    report.warn(`Skipped the ${what} of ${parts.format.describe(row)}: the feature gate "${gate}" is closed`)
-    return true
-  }
-  if (isSkipped('queue-limits', 'limits')) return Buffer.from(JSON.stringify(rest))
-  const skipped = newerQueueLimits(limits).filter((name) => isSkipped('unlimited-queues', name))
-  if (limits.sendWindow !== undefined && isSkipped('send-window', 'sendWindow')) skipped.push('sendWindow')
+  const skipped = parts.meta.state.isOpen('unlimited-queues') ? [] : newerQueueLimits(limits)
+  for (const name of skipped)
+    report.warn(`Skipped the ${name} of ${parts.format.describe(row)}: the feature gate "unlimited-queues" is closed`)
   if (skipped.length === 0) return value
   for (const name of skipped) delete limits[name]
   return Buffer.from(JSON.stringify({ ...rest, limits: Object.keys(limits).length > 0 ? limits : undefined, initial }))

@@ -24,7 +24,7 @@ export function toStoredRow(row: RowRecord): RowRecord {
 }
 
 /** False for a malformed value, which the restore refuses when it validates the row. */
-export function isNetworkLimited({ value }: RowRecord): boolean {
+function isNetworkLimited({ value }: RowRecord): boolean {
   const { limits } = jsonFields(value)
   return isMapping(limits) && limits.networks !== undefined
 }

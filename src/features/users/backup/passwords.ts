@@ -17,7 +17,6 @@ export async function passwordFields(
   users: readonly StoredRecord[],
 ): Promise<Map<StoredRecord, Pick<RowRecord, 'hasPasswordOfFile'>>> {
   const fields = new Map<StoredRecord, Pick<RowRecord, 'hasPasswordOfFile'>>()
-  if (!parts.meta.state.isOpen('backup-origins')) return fields
   const named = [...markedUsers(parts.records), ...configuredKeys(parts)]
   for (const user of users.filter((each) => named.some((key) => isSameKey(key, each)))) {
     const origin = await originOf(parts, user)

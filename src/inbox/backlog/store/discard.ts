@@ -1,5 +1,5 @@
 /**
- * Deletes one message, all of them, or those up to a bound, from a queue on an operator's request (feature gate `queue-admin`).
+ * Deletes one message, all of them, or those up to a bound, from a queue on an operator's request (since 0.4.0).
  *
  * A feed may hold a deleted entry in memory or in flight, so the same command ends that feed. A client that reconnects
  * therefore never finds the entry. A QoS 2 entry that may have been sent is released instead of deleted. The client

@@ -17,9 +17,9 @@ export const BACKLOG_QUERIES = {
   // and `withFillingQuery` respond instead.
   queues: { read: (_: QueuesQuery): BacklogResult | null => null },
   report: { read: (_: { key: Uint8Array }): BacklogResult | null => null },
-  /** Reads the queues that need an operator, of one tenant or of all (feature gate `queue-upkeep`). */
+  /** Reads the queues that need an operator, of one tenant or of all (since 0.5.0). */
   problems: { read: (_: { tenant: string | null }): ProblemsResult | null => null },
-  /** Lists the consumers of the range's filling queues (feature gate `filling-queues`). */
+  /** Lists the consumers of the range's filling queues (since 0.4.0). */
   filling: { read: (_: unknown): FillingResult | null => null },
 }
 

@@ -1,5 +1,5 @@
 /**
- * Chooses the sequence number of a job that is restored into a group's queue (feature gate `job-rules`). The job takes its
+ * Chooses the sequence number of a job that is restored into a group's queue (since 0.6.0). The job takes its
  * number from the backup if that is free, so that it precedes the jobs that were published after the backup. The chosen
  * numbers only rise, which keeps the backup's order in any other queue too.
  */

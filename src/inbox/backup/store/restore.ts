@@ -1,5 +1,5 @@
 /**
- * Restores sessions and queues from a backup. These commands are sent only while the feature gate `backup` is enabled.
+ * Restores sessions and queues from a backup.
  *
  * A queue is restored in several parts. Each queue stores a restore mark: the backup's id and the last entry restored
  * from it. A repeated part therefore changes nothing, even after its messages were delivered. Restored entries are

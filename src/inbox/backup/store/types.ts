@@ -88,7 +88,7 @@ export interface RestoreCommand {
 
 export interface RestoredSession {
   user: string
-  /** Set if the user owns the client id (feature gate `session-owners`). */
+  /** Set if the user owns the client id (since 0.4.0). */
   ownsClientId?: true
   address: string
   protocol: 3 | 4 | 5

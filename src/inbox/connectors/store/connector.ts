@@ -2,8 +2,6 @@
  * State machine commands for the queues that hold a connector's outgoing messages. Each queue is stored as a persistent
  * session that never expires, plus one extra record. Unlike a CONNECT, a command that configures the queue causes no
  * session takeover, so the node that reads the queue is not interrupted.
- *
- * These commands are sent only once all nodes support the feature gate `connectors`.
  */
 
 import { BOOLEAN, VARINT } from '../../../base/bytes/fields.ts'

@@ -1,5 +1,5 @@
 /**
- * The jobs that have used up their attempts during a pause between dead letters (feature gate `aside-jobs`). Such a job
+ * The jobs that have used up their attempts during a pause between dead letters (since 0.7.0). Such a job
  * *steps aside*: it stays in the returned list, with its key in an ordered group, and other jobs pass it.
  *
  *     waiting ── a job succeeds ──► released ─┬─ fails after the pause ──► dead letter, and a new pause

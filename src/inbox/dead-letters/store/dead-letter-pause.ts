@@ -1,5 +1,5 @@
 /**
- * Limits what an outage of the workers costs (feature gate `job-rules`). After a job has become a dead letter by using up
+ * Limits what an outage of the workers costs (since 0.6.0). After a job has become a dead letter by using up
  * its attempts, a pause begins, which a success ends early. Only a delivery that was sent after the pause can make the next
  * dead letter, because those from an outage still time out after it. The root partition stores the pause for the whole group.
  * `aside-jobs.ts` has the jobs that use up their attempts meanwhile.

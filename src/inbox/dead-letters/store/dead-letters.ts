@@ -1,6 +1,6 @@
 /**
- * The dead letters of an inbox: the messages that a declared group no longer delivers (feature gate `declared-groups`), or
- * those of a dead-letter queue. A group's dead letter keeps its sequence number. With the feature gate `job-rules`, the
+ * The dead letters of an inbox: the messages that a declared group no longer delivers (since 0.5.0), or
+ * those of a dead-letter queue. A group's dead letter keeps its sequence number. Since 0.6.0, the
  * group's limits apply to its jobs and to its dead letters separately. Before that, they apply to both together.
  */
 

@@ -1,5 +1,5 @@
 /**
- * Records failed deliveries in a declared group (feature gate `declared-groups`). A timeout or a second lost connection
+ * Records failed deliveries in a declared group (since 0.5.0). A timeout or a second lost connection
  * makes an entry a *suspect*, which a node sends alone: see `feed/core/isolation.ts`. Only a failure in isolation is an
  * attempt, and a lost connection only if it began after the previous delivery.
  * A rolling deployment ends older connections only.
@@ -83,7 +83,7 @@ function becomesDeadLetter(
   { ageMs }: FailedDelivery,
   isAttempt: boolean,
 ): boolean {
-  // Commands from before the feature gate `job-rules` know no pause.
+  // Commands from before 0.6.0 know no pause.
   if (!checksPause && isPaused === undefined) return true
   if (!isAttempt) return false
   if (group.extension?.skipsPause) return true

@@ -3,7 +3,7 @@ import type { FailureReason } from '../../queue/store/failure-record.ts'
 import type { InboxRef, Keyed, Status } from '../../store/command.ts'
 import type { CommandExtension } from '../../store/extensions.ts'
 
-/** Returns entries that a member has failed to process, or makes them dead letters (feature gate `declared-groups`). */
+/** Returns entries that a member has failed to process, or makes them dead letters (since 0.5.0). */
 export interface MemberFailCommand extends Member {
   type: 'member-fail'
   reason: FailureReason
@@ -32,7 +32,7 @@ export interface AddDeadLetterCommand extends Keyed {
   id?: string
 }
 
-/** Edits the dead letters with sequence numbers in [from, to] (feature gate `declared-groups`). */
+/** Edits the dead letters with sequence numbers in [from, to] (since 0.5.0). */
 export interface DeadLettersCommand extends InboxRef {
   type: 'dead-letters'
   /** `return` retries them at their places in the queue, and `append` at its end. A dead-letter queue knows only `delete`. */
@@ -42,7 +42,7 @@ export interface DeadLettersCommand extends InboxRef {
 }
 
 /**
- * Changes a group's pause between dead letters (feature gate `job-rules`). `begin-pause` is a `conflict` unless the failed
+ * Changes a group's pause between dead letters (since 0.6.0). `begin-pause` is a `conflict` unless the failed
  * delivery was sent after the previous pause. `end-pause` reports a success, and also releases the partition's jobs that have stepped aside.
  */
 export interface DeadLetterPauseCommand {

@@ -1,5 +1,5 @@
 import type { FeedEntry, FeedSink } from '../../contract.ts'
-import { canPropose, downgrade, type OpenGates } from '../../store/older-releases.ts'
+import { downgrade, type OpenGates } from '../../store/older-releases.ts'
 import type { Command } from '../../store/tables.ts'
 
 export type LossReason = Parameters<FeedSink['lost']>[0]
@@ -57,17 +57,9 @@ export class Outbox<Effect = never> {
     return effect
   }
 
-  propose(command: Command): Proposal {
+  propose(command: Command, entry?: FeedEntry): Proposal {
     downgrade(command, this.#gates)
-    const proposal: Proposal = { type: 'propose', command }
-    this.push(proposal)
-    return proposal
-  }
-
-  /** Proposes an optional command. Returns null instead while older replicas could not apply it. */
-  tryPropose(command: Command, entry?: FeedEntry): Proposal | null {
-    if (!canPropose(command, this.#gates)) return null
-    const proposal: Proposal = { type: 'propose', command, ...(entry && { entry }) }
+    const proposal: Proposal = entry === undefined ? { type: 'propose', command } : { type: 'propose', command, entry }
     this.push(proposal)
     return proposal
   }

@@ -36,9 +36,8 @@ export class FailureReports {
     else if (!isLastAttempt) outbox.propose(extended(command, { isPaused: true }))
     else {
       const { ageMs } = command.deliveries.find(({ wasIsolated }) => wasIsolated)!
-      const pause = outbox.tryPropose({ type: 'begin-pause', key: this.#root.#key, extension: { ageMs } })
-      if (pause === null) outbox.propose(command)
-      else this.#waiting.set(pause, command)
+      const pause = outbox.propose({ type: 'begin-pause', key: this.#root.#key, extension: { ageMs } })
+      this.#waiting.set(pause, command)
     }
   }
 
@@ -61,11 +60,11 @@ export class FailureReports {
     this.hasSucceeded = false
     const root = this.#root
     // A partition releases its own jobs that have stepped aside.
-    if (hasPause && root !== this) this.#outbox.tryPropose({ type: 'end-pause', key: this.#key })
+    if (hasPause && root !== this) this.#outbox.propose({ type: 'end-pause', key: this.#key })
     const isDue = root === this ? hasPause : nowMs - root.#successReportedMs >= SUCCESS_INTERVAL_MS
     if (!isDue) return
     root.#successReportedMs = nowMs
-    this.#outbox.tryPropose({ type: 'end-pause', key: root.#key })
+    this.#outbox.propose({ type: 'end-pause', key: root.#key })
   }
 }
 

@@ -170,13 +170,12 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   get orderBy(): OrderBy | undefined {
     const { orderBy = BY_PUBLISHER, isListedOrdered } = this.#options
     if (isListedOrdered !== true && !isOrderedGroup(this.#config.key)) return undefined
-    // A configuration file can have the setting before its gate is open.
-    return orderBy === BY_PUBLISHER || this.#config.environment.isOpen('group-selection') ? orderBy : BY_PUBLISHER
+    return orderBy
   }
 
   /** How long an ordering key waits for a member, or undefined if the group does not hand over keys. */
   get #handoverTimeoutMs(): number | undefined {
-    if (this.orderBy === undefined || !this.#config.environment.isOpen('key-handover')) return undefined
+    if (this.orderBy === undefined) return undefined
     return this.#timeoutMs * (this.#options.declared === undefined ? 1 : HANDOVER_TIMEOUTS)
   }
 
@@ -496,7 +495,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
       extension,
       ...(isTooLarge && { isTooLarge }),
     } as const
-    if (this.outbox.tryPropose(command, entry) === null) return false
+    this.outbox.propose(command, entry)
     this.#assigned.delete(sequence)
     this.#consumer.storage.consumed(1, nowMs)
     // A member that declines everything acknowledges nothing, so no other trim would raise its credit.
@@ -627,7 +626,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   }
 
   #trim(nowMs: number, returned: readonly number[] = [], credit?: number): void {
-    // The feature gate may have opened since this member joined, and no change of the settings reports that.
+    // The group's order can change without a notice to this feed.
     this.renew(nowMs)
     const command: MemberTrimCommand = { type: 'member-trim', ...this.#member, sequences: this.#acknowledged }
     this.#acknowledged = []
@@ -713,10 +712,7 @@ export class GroupMachine implements FeedMachine<GroupEffect> {
   #timedOut(overdue: Overdue, nowMs: number): void {
     if (overdue.action === 'disconnect') return this.#expel()
     this.tick(nowMs)
-    if (overdue.action === 'keep') {
-      if (this.#config.environment.isOpen('job-rules')) return this.#fail('ack-timeout', overdue.deliveries, true)
-      return this.#repeat(overdue.deliveries[0].sequence, false, nowMs)
-    }
+    if (overdue.action === 'keep') return this.#fail('ack-timeout', overdue.deliveries, true)
     this.outbox.push({ type: 'timed-out', count: overdue.deliveries.length })
     this.#fail('ack-timeout', overdue.deliveries)
     this.#demand.credit = 0

@@ -27,7 +27,6 @@ export class Demand {
   #progress: MemberDemand['progress'] | null = 'steady'
   #reportedMs = Number.NEGATIVE_INFINITY
   #addedAtReport = 0
-  readonly #environment: FeedEnvironment
   readonly #options: FeedSettings
   readonly #consumer: Consumer
   readonly #assigned: ReadonlyMap<number, number>
@@ -38,7 +37,6 @@ export class Demand {
     consumer: Consumer,
     assigned: ReadonlyMap<number, number>,
   ) {
-    this.#environment = environment
     this.#options = options
     this.#consumer = consumer
     this.#assigned = assigned
@@ -46,9 +44,9 @@ export class Demand {
     this.ackTimeout = new AckTimeout(consumer)
   }
 
-  /** Without the feature gate, the credit is fixed, and every assigned entry is sent immediately. */
+  /** False for a member that is no client. Its credit is fixed, and every assigned entry is sent immediately. */
   get isReported(): boolean {
-    return this.#options.isClient === true && this.#environment.isOpen('delivery-windows')
+    return this.#options.isClient === true
   }
 
   /** Maximum entries in flight to the client. */

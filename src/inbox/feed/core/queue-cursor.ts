@@ -75,9 +75,8 @@ export class QueueCursor {
     if (!this.isReading) this.loadedUpTo = this.buffer.promote(this.loadedUpTo, this.window)
   }
 
-  /** Makes the entries of a page ready. Returns how many of its entries the queue had dropped. */
-  load({ sequences, values, examined }: Extract<InboxQueryResult, { type: 'entries' }>): number {
-    const dropped = examined - this.loadedUpTo - sequences.length
+  /** Makes the entries of a page ready. */
+  load({ sequences, values, examined }: Extract<InboxQueryResult, { type: 'entries' }>): void {
     for (let i = 0; i < sequences.length; i++) {
       const sequence = sequences[i]!
       if (sequence <= this.loadedUpTo) continue
@@ -88,7 +87,6 @@ export class QueueCursor {
       this.loadedUpTo = sequence
     }
     this.loadedUpTo = Math.max(this.loadedUpTo, examined)
-    return dropped
   }
 
   extend(window: number, droppedTo: number): void {

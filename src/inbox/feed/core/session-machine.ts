@@ -274,13 +274,11 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
     return credit === 0 ? null : { from, to, limit: Math.min(feedPageEntries, credit), bytesMax }
   }
 
-  pageRead(response: InboxQueryResult, nowMs: number): void {
+  pageRead(response: InboxQueryResult): void {
     this.#cursor.isReading = false
     if (this.#state !== 'open' || !isResult(response, 'entries')) return
-    const dropped = this.#cursor.load(response)
+    this.#cursor.load(response)
     countFullPage(response.values)
-    // Without the feature gate, the window crosses dropped entries in steps. Counting them makes the steps grow.
-    if (!this.#environment.isOpen('delivery-windows')) this.#sent.consumer.storage.consumed(dropped, nowMs)
     this.outbox.push({ type: 'run' })
   }
 

@@ -54,11 +54,9 @@ export interface ForwardedQos0 {
   /**
    * Keeps a forwarded QoS 0 message from overtaking the client's queued messages: it must be delivered after the one
    * with sequence number `after`. For a shared subscription, `inbox` names the member's session; otherwise it is empty.
-   *
-   * Older releases cannot read this field, so it is sent only once the feature gate `qos0-order` is enabled.
    */
   position?: { inbox: string; after: number }
-  /** Lets the client's process drop a repeat (feature gate `repeat-filter`). It is sent only with a position. */
+  /** Lets the client's process drop a repeat (since 0.7.0). It is sent only with a position. */
   identity?: Identity
 }
 
@@ -77,9 +75,9 @@ export type FeedUpdate =
   | { type: 'grown'; name: string; entry: FeedEntry; bytes: number; incarnation: number | undefined }
   | { type: 'assigned'; name: string; member: string; connection: string; entry: FeedEntry }
   | { type: 'attached'; name: string; incarnation: number; connection: string; attachment: number | undefined }
-  /** Sent only once the feature gate `queue-admin` is enabled. */
+  /** Since 0.4.0. */
   | { type: 'edited'; name: string; connection: string }
-  /** Sent only once the feature gate `group-partitions` is enabled. */
+  /** Since 0.4.0. */
   | { type: 'divided'; name: string; connection: string }
   | { type: 'ended'; name: string; incarnation: number; reason: EndedEffect['reason'] }
 

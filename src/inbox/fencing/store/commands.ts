@@ -11,7 +11,7 @@ export const FENCING_COMMANDS = {
   exit: defineCommand(22, exit, NODE),
   routed: defineCommand(23, routed, NODE),
   sweep: defineCommand(24, sweep, {}),
-  /** This command and the next need the feature gate `indexed-sweep`. */
+  /** This command and the next exist since 0.3.0. */
   'sweep-inbox': defineCommand(34, sweepInbox, {}),
   swept: defineCommand(35, swept, NODE),
 }

@@ -41,8 +41,8 @@ export function swept(txn: InboxTxn, { node, incarnation }: NodeCommand): Status
 }
 
 /**
- * Scans the next stored sessions, and detaches those of a fenced node. Leaders propose this only until the feature gate
- * `indexed-sweep` opens.
+ * Scans the next stored sessions, and detaches those of a fenced node. Only logs from before 0.3.0 have such a scan, and
+ * what it writes must not change. Leaders now propose this only to end a sweep.
  */
 export function sweep(txn: InboxTxn): Status {
   const nodes = allNodes(txn)

@@ -29,7 +29,7 @@ import { setSweeping } from '../../timers/store/timer-head.ts'
  * - `fence`: this incarnation may no longer serve sessions.
  * - `exit`: this incarnation has released all its sessions and is stopping.
  * - `routed`: the subscriptions of the barred incarnations have been removed from the routing table.
- * - `swept`: the barred incarnations up to this one have no session left (feature gate `indexed-sweep`).
+ * - `swept`: the barred incarnations up to this one have no session left (since 0.3.0).
  */
 export interface NodeCommand {
   type: 'enter' | 'fence' | 'exit' | 'routed' | 'swept'

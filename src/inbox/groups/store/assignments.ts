@@ -6,7 +6,7 @@
  *                                 or 0x00 and the id of a round (u32): see `group-decline.ts`
  *     2^52 + sequence div 64   -> 0x00, then for each entry: sequence mod 64 (u8), the entry's size (varint)
  *
- * The second kind is a *block* (feature gate `delivery-windows`). With it, a batch of entries takes few writes, and
+ * The second kind is a *block* (since 0.4.0). With it, a batch of entries takes few writes, and
  * deleting an entry takes no read. Hot path (benchmark: `consumers drain-group`).
  */
 import { BinaryWriter } from '../../../base/bytes/binary.ts'

@@ -25,11 +25,11 @@ export const GROUP_COMMANDS = {
 
   'member-open': defineCommand(14, explained(openMember), MEMBER_OPEN_LAYOUT),
   'member-close': defineCommand(15, closeMember, MEMBER),
-  /** Closes a member that has been silent for its group's timeout, so it holds no key (feature gate `key-handover`). */
+  /** Closes a member that has been silent for its group's timeout, so it holds no key (since 0.5.0). */
   'member-timeout': defineCommand(43, closeMember, MEMBER),
   'member-trim': defineCommand(16, explained(trimMember), MEMBER_TRIM_LAYOUT),
   'member-bind': defineCommand(17, bind, { ...MEMBER, sequence: VARINT, packetId: VARINT, released: BOOLEAN }),
-  /** The member may not receive this entry, which goes to another one (feature gate `group-selection`). */
+  /** The member may not receive this entry, which goes to another one (since 0.4.0). */
   'member-decline': defineCommand(39, declineEntry, MEMBER_DECLINE_LAYOUT),
 }
 

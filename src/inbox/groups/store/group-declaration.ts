@@ -1,5 +1,5 @@
 /**
- * Applies a declared group's definition to one partition of its queue (feature gate `declared-groups`).
+ * Applies a declared group's definition to one partition of its queue (since 0.5.0).
  *
  * A queue's versions only rise, also from a deleted definition to the next one, and `undeclare` leaves a tombstone with
  * its version. So a late command can neither bring a deleted group back, nor delete the messages of its successor.

@@ -1,5 +1,5 @@
 /**
- * Passes on an entry that a member may not receive, or that is too large for it (feature gate `group-selection`).
+ * Passes on an entry that a member may not receive, or that is too large for it (since 0.4.0).
  *
  * The connected members are tried in the order of their rendezvous scores. An entry carries the id of that order, so its
  * *round* begins again when the order changes. If all decline, it waits in the backlog of an offline member until any
@@ -23,7 +23,7 @@ import type { MemberDeclineCommand } from './types.ts'
  */
 const WAITING_FOR_OFFLINE_MAX = 10_000
 
-/** Returns `dropped` if no member is left for the entry. Before the feature gate `job-rules`, a declared group makes it a dead letter. */
+/** Returns `dropped` if no member is left for the entry. Before 0.6.0, a declared group makes it a dead letter. */
 export function decline(
   txn: InboxTxn,
   opened: GroupContext,

@@ -1,4 +1,4 @@
-/** Shares a group's messages by the speed that each member's node reports (feature gate `delivery-windows`). */
+/** Shares a group's messages by the speed that each member's node reports (since 0.4.0). */
 
 import { capacityOf, type GroupContext } from './group-entries.ts'
 import type { GroupMember } from './group-record.ts'

@@ -1,5 +1,5 @@
 /**
- * Distributes an ordered group's entries, and moves keys between its members (feature gate `key-handover`).
+ * Distributes an ordered group's entries, and moves keys between its members (since 0.5.0).
  *
  *     queue ──► backlog of the key's owner ──► assigned ──► acknowledged
  *       │            ▲ no member holds the key     │ the member leaves or times out
@@ -40,7 +40,7 @@ import { divertIfTooLarge, forgetLargeEntries, ownerOf } from './key-owners.ts'
 import { hashKey } from './rendezvous.ts'
 import type { HandoverTerms } from './types.ts'
 
-/** Applies the terms of a `member-open`. The first ones convert a group that has been ordered without the gate. */
+/** Applies the terms of a `member-open`. The first ones convert a group that was ordered before 0.5.0. */
 export function applyTerms(
   txn: InboxTxn,
   opened: GroupContext,

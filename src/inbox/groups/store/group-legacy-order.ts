@@ -1,6 +1,6 @@
 /**
- * Distributes an ordered group's entries until the feature gate `key-handover` opens. Replicas of earlier releases apply the
- * same log, so what this code writes must not change. `group-handover.ts` replaces it.
+ * Distributes the entries of an ordered group from before 0.5.0, until a member opens it. Replicas must apply an old log
+ * alike, so what this code writes must not change. `group-handover.ts` replaces it.
  */
 
 import { sequenceOf } from '../../store/schema.ts'

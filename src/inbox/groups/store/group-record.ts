@@ -33,27 +33,27 @@ export interface SharedGroupRecord {
    * unacknowledged or, with `$oshare`, they are reserved for one particular subscriber.
    */
   returned: number
-  /** True while a `$share` group is ordered by the tenant setting `orderedGroups` (feature gate `subscription-settings`). */
+  /** True while a `$share` group is ordered by the tenant setting `orderedGroups` (since 0.3.0). */
   isListedOrdered?: boolean
-  /** True once a member has reported its demand (feature gate `delivery-windows`). Until then, members take turns. */
+  /** True once a member has reported its demand (since 0.4.0). Until then, members take turns. */
   followsDemand?: true
-  /** What an ordered group orders by (feature gate `group-selection`). By default, the publisher. */
+  /** What an ordered group orders by (since 0.4.0). By default, the publisher. */
   orderBy?: OrderBy
-  /** Set in every partition of a divided queue (feature gate `group-partitions`). */
+  /** Set in every partition of a divided queue (since 0.4.0). */
   division?: Division
-  /** Never empty (feature gate `declared-groups`). */
+  /** Never empty (since 0.5.0). */
   pins?: Pin[]
-  /** Never empty, and replaced by each change (feature gate `aside-jobs`). See `aside-jobs.ts`. */
+  /** Never empty, and replaced by each change (since 0.7.0). See `aside-jobs.ts`. */
   aside?: readonly AsideJob[]
-  /** Set while the group is ordered (feature gate `key-handover`). */
+  /** Set while the group is ordered (since 0.5.0). */
   handover?: Handover
-  /** Set in every partition of a declared group (feature gate `declared-groups`). */
+  /** Set in every partition of a declared group (since 0.5.0). */
   declared?: Declaration
   /** The jobs that all members have declined. `returned` includes them. See `group-unclaimed.ts`. */
   unclaimed?: Backlog
   /** The search for the oldest dead letter starts here, behind the keys of those that were dropped. */
   deadLettersFrom?: number
-  /** Further fields, as a protobuf message. Only a command with an extension may create it (feature gate `job-rules`). */
+  /** Further fields, as a protobuf message. Only a command with an extension may create it (since 0.6.0). */
   extension?: GroupExtension
 }
 
@@ -155,7 +155,7 @@ export interface GroupMember {
   awaitedAcks?: number
   /** The client's Maximum Packet Size, or 0 if it has none. Stored only in a group with a `handover`. */
   packetBytesMax?: number
-  /** The connection of a member that has timed out, while its client is still connected (feature gate `job-rules`). */
+  /** The connection of a member that has timed out, while its client is still connected (since 0.6.0). */
   silentConnection?: string | undefined
   /** One bit for each bucket of ordering keys in which the connection lacked a permission. See `key-owners.ts`. */
   deniedBuckets?: number

@@ -1,4 +1,4 @@
-/** Entries that a connected member gives back to its group (feature gate `delivery-windows`). */
+/** Entries that a connected member gives back to its group (since 0.4.0). */
 
 import { deleteDeadLetter } from '../../dead-letters/store/dead-letters.ts'
 import type { InboxTxn } from '../../store/transaction.ts'

@@ -1,5 +1,5 @@
 /**
- * The jobs of a declared group that every connected member has declined (feature gate `job-rules`). They stay queued in a
+ * The jobs of a declared group that every connected member has declined (since 0.6.0). They stay queued in a
  * backlog that belongs to no member, and cost nothing until they are offered again: when a member connects, and when the
  * group is declared, which is repeated every five minutes while it has such jobs.
  */

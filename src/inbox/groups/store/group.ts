@@ -13,8 +13,8 @@
  * may be dropped when the queue is full.
  *
  * A client with a clean session is a *transient* member, only while it is consuming and its node is not fenced. Such
- * members require the feature gate `transient-members`. They keep an unordered queue alive only until it is empty, and
- * an ordered one (feature gate `key-handover`) until the last one has left.
+ * members keep an unordered queue alive only until it is empty, and
+ * an ordered one (since 0.5.0) until the last one has left.
  *
  * A declared group takes its life, limits and order from its definition instead: see `group-declaration.ts`.
  */

@@ -1,4 +1,4 @@
-/** The part of an ordered group's record that tracks its moving keys (feature gate `key-handover`). */
+/** The part of an ordered group's record that tracks its moving keys (since 0.5.0). */
 
 import type { BinaryWriter } from '../../../base/bytes/binary.ts'
 import { listOf, struct, VARINT, type ValueOf } from '../../../base/bytes/fields.ts'

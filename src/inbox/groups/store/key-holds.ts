@@ -31,7 +31,7 @@ export function keysOf(holds: readonly Hold[]): ReadonlySet<number> {
   return keys
 }
 
-/** Returns the key of an assigned entry. It is unknown if the entry was released without the gate, or by an operator. */
+/** Returns the key of an assigned entry. It is unknown if the entry was released before 0.5.0, or by an operator. */
 export function assignedKeyHash(
   txn: InboxTxn,
   opened: GroupContext,

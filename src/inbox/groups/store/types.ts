@@ -28,11 +28,11 @@ export interface JoinCommand extends Keyed {
    * members; 0 means no limit.
    */
   limits: InboxLimits
-  /** In a full group, the member takes the place of an idle offline one (feature gate `queue-upkeep`). */
+  /** In a full group, the member takes the place of an idle offline one (since 0.5.0). */
   evicts?: true
-  /** A divided group evicts only these members, which are idle in all partitions (feature gate `queue-upkeep`). */
+  /** A divided group evicts only these members, which are idle in all partitions (since 0.5.0). */
   replaces?: string[]
-  /** The member is about to open its feed, so it is not idle (feature gate `queue-upkeep`). */
+  /** The member is about to open its feed, so it is not idle (since 0.5.0). */
   isConnected?: true
 }
 
@@ -49,16 +49,16 @@ export interface MemberOpenCommand extends Member {
   nodeIncarnation: number
   credit: number
   /**
-   * Makes a `$share` group's queue ordered, until a member opens without it (feature gate `subscription-settings`).
+   * Makes a `$share` group's queue ordered, until a member opens without it (since 0.3.0).
    */
   isListedOrdered?: true
-  /** The connection has missed no assignment, so the response need not list them (feature gate `delivery-windows`). */
+  /** The connection has missed no assignment, so the response need not list them (since 0.4.0). */
   isUpToDate?: true
-  /** Entries that the connection's client holds, which the response need not list (feature gate `delivery-windows`). */
+  /** Entries that the connection's client holds, which the response need not list (since 0.4.0). */
   held?: readonly number[]
-  /** What an ordered group orders by, if not the publisher (feature gate `group-selection`). */
+  /** What an ordered group orders by, if not the publisher (since 0.4.0). */
   orderBy?: OrderBy
-  /** Set for an ordered group (feature gate `key-handover`). */
+  /** Set for an ordered group (since 0.5.0). */
   handover?: HandoverTerms
 }
 
@@ -73,7 +73,7 @@ export interface HandoverTerms {
 export interface OpenedResponse extends HasChildren {
   type: 'opened'
   owed: FeedEntry[]
-  /** The time of the log entry, if `owed` is complete (feature gate `delivery-windows`). */
+  /** The time of the log entry, if `owed` is complete (since 0.4.0). */
   listedAtMs?: number
   /** The entries up to this sequence number are older than those of the last child. */
   cut?: number
@@ -82,7 +82,7 @@ export interface OpenedResponse extends HasChildren {
 export interface MemberTrimCommand extends Member {
   type: 'member-trim'
   sequences: readonly number[]
-  /** Needs the feature gate `delivery-windows`. */
+  /** Since 0.4.0. */
   demand?: MemberDemand
 }
 
@@ -95,7 +95,7 @@ export interface MemberDemand {
   returned: readonly number[]
 }
 
-/** Applies a definition to a partition of a group's queue (feature gate `declared-groups`). */
+/** Applies a definition to a partition of a group's queue (since 0.5.0). */
 export interface DeclareCommand extends Keyed {
   type: 'declare'
   declared: Declaration

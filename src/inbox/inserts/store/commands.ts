@@ -9,7 +9,7 @@ import { reviewLimits, setLimits } from './limits.ts'
 
 export const INSERT_COMMANDS = {
   insert: defineCommand(0, insert, INSERT_LAYOUT, { grows: true, messageOf: ({ message }) => message }),
-  /** Changes the limits of a session's or a group's queue (feature gate `queue-limits`). */
+  /** Changes the limits of a session's or a group's queue (since 0.4.0). */
   'set-limits': defineCommand(36, setLimits, { ...FENCED, limits: LIMITS }),
   'review-limits': defineCommand(47, reviewLimits, {
     incarnation: VARINT,
@@ -18,6 +18,6 @@ export const INSERT_COMMANDS = {
     limitsAtMs: VARINT,
     limits: LIMITS,
   }),
-  /** Deletes some of a queue's expired entries (feature gate `queue-upkeep`). */
+  /** Deletes some of a queue's expired entries (since 0.5.0). */
   'drop-expired': defineCommand(48, expireEntries, {}),
 }

@@ -1,5 +1,5 @@
 /**
- * Deletes the expired entries of a queue (feature gate `queue-upkeep`). A full queue does so before it drops or refuses a
+ * Deletes the expired entries of a queue (since 0.5.0). A full queue does so before it drops or refuses a
  * live message. For all others, the leader proposes it: see `backlog/expiry-sweeper.ts`.
  *
  * A *pass* reads the queue, one bounded step per command. It ends at the first live entry if the later ones expire in

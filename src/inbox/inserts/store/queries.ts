@@ -20,7 +20,7 @@ import { locateAll } from './locations.ts'
 export const INSERT_QUERIES = {
   /** Looks up the nodes to which a queue's QoS 0 messages must be forwarded. */
   qos0: { read: locateAll },
-  /** Reads the state of a queue with backpressure. `withSpace` needs the feature gate `queue-upkeep`. */
+  /** Reads the state of a queue with backpressure. */
   backlog: { read: readBacklog },
 }
 

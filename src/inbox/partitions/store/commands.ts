@@ -9,7 +9,7 @@ import { applyShare, type DivideCommand, divide, type PlannedResponse } from './
 
 export const PARTITION_COMMANDS = {
   divide: defineCommand(40, divideGroup, { step: storedOneOf('the step of a division', ['plan', 'cut']), depth: U8 }),
-  /** Sets the part of a group's limits that one partition may use (feature gate `group-partitions`). */
+  /** Sets the part of a group's limits that one partition may use (since 0.4.0). */
   'set-share': defineCommand(41, setShare, { share: VARINT }),
 }
 

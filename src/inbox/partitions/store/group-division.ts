@@ -1,5 +1,5 @@
 /**
- * Divides a partition of a group's queue in two (feature gate `group-partitions`). No entry moves:
+ * Divides a partition of a group's queue in two (since 0.4.0). No entry moves:
  *
  * 1. `plan`: from now on, members join and leave the child too. The caller adds the present members to it.
  * 2. `cut`: the partition rejects inserts that name its old depth, so their nodes send them again by the new one.
@@ -35,7 +35,7 @@ import { isTransientMember, nameOf, sequenceOf } from '../../store/schema.ts'
 import type { InboxTxn } from '../../store/transaction.ts'
 import { childrenOf, firstDepth, partitionIn } from './partitions.ts'
 
-/** One step of dividing the partition of a group's queue that has this depth (feature gate `group-partitions`). */
+/** One step of dividing the partition of a group's queue that has this depth (since 0.4.0). */
 export interface DivideCommand {
   type: 'divide'
   key: Uint8Array

@@ -1,5 +1,5 @@
 /**
- * Names and numbers of the partitions of a shared subscription's queue (feature gate `group-partitions`). Stored data
+ * Names and numbers of the partitions of a shared subscription's queue (since 0.4.0). Stored data
  * depends on all of them.
  *
  * Partitions form a tree, as in extendible hashing. Partition `p` with the depth `d` takes the messages whose hash ends

@@ -6,7 +6,7 @@ import { storedOneOf } from '../../store/wire.ts'
 
 export const OFFLINE_REASON = storedOneOf('the reason of a presence state', OFFLINE_REASONS)
 
-/** A client's latest presence state. It outlives the session, until the state is published (feature gate `presence`). */
+/** A client's latest presence state. It outlives the session, until the state is published (since late 0.2.0). */
 export interface PresenceRecord {
   version: number
   timeMs: number

@@ -9,6 +9,6 @@ export const QUEUE_COMMANDS = {
   trim: defineCommand(1, trim, TRIM_LAYOUT),
   /** Stores a client's PUBREC. */
   received: defineCommand(2, received, { ...FENCED, sequence: VARINT }),
-  /** Confirms that a node has seen one refusal, and has stopped its publisher (feature gate `queue-limits`). */
+  /** Confirms that a node has seen one refusal, and has stopped its publisher (since 0.4.0). */
   'confirm-refusal': defineCommand(38, confirmRefusal, { incarnation: VARINT }),
 }

@@ -1,4 +1,4 @@
-/** The history of a dead letter, or of a declared group's message that a member has failed to process (feature gate `declared-groups`). */
+/** The history of a dead letter, or of a declared group's message that a member has failed to process (since 0.5.0). */
 
 import { BOOLEAN, struct, TEXT, VARINT, type ValueOf } from '../../../base/bytes/fields.ts'
 import type { FailureExtension } from '../../../rpc/generated/inbox-store.ts'

@@ -13,7 +13,7 @@ export interface EntriesQuery extends InboxRef {
   to: number
   limit: number
   bytesMax: number
-  /** Reads dead letters instead (feature gate `declared-groups`). */
+  /** Reads dead letters instead (since 0.5.0). */
   isDead?: true
 }
 

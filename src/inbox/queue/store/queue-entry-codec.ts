@@ -8,7 +8,7 @@
  * - 8: subscription identifiers follow, as a varint count and then one varint each.
  * - 16 (released): PUBREC has arrived for this QoS 2 message, and only PUBREL remains to be sent.
  * - 32 (standing): a retained message that is sent because of a new subscription.
- * - 64: the record of `failure-record.ts` follows (feature gate `declared-groups`).
+ * - 64: the record of `failure-record.ts` follows (since 0.5.0).
  * - 128: that record ends with a `FailureExtension` (feature gate `dead-letter-queues`).
  *
  * Hot path: a message for many queues is encoded once per batch, and queues that need the same flags share the bytes

@@ -1,5 +1,5 @@
 /**
- * Tracks when a queue's entries expire (feature gate `queue-upkeep`).
+ * Tracks when a queue's entries expire (since 0.5.0).
  *
  * An index by time would cost every message a second write. Instead, the queue's state has the earliest expiry time, so
  * nothing is read before then. A *pass* then deletes the expired entries: see `inserts/store/expiry-pass.ts`.

@@ -55,9 +55,9 @@ export interface QueueState {
   /** A declared group's dead letters, which `messages` and `bytes` do not include. */
   deadLetters?: number
   deadLetterBytes?: number
-  /** Set in a declared group whose dead letters have their own limits, and which keeps declined jobs (feature gate `job-rules`). */
+  /** Set in a declared group whose dead letters have their own limits, and which keeps declined jobs (since 0.6.0). */
   hasJobRules?: true
-  /** Set from the first command that needs the feature gate `queue-upkeep`. */
+  /** Set from the first command that needs it. Absent in data before 0.5.0. */
   upkeep?: Upkeep
 }
 
@@ -120,7 +120,7 @@ export interface QueueLimits {
   bytesMax: number
   dropNewest: boolean
   queueQos0: boolean
-  /** True for the drop policy `refuse` (feature gate `queue-limits`). `dropNewest` is then set too. */
+  /** True for the drop policy `refuse` (since 0.4.0). `dropNewest` is then set too. */
   refuses?: true
 }
 
@@ -129,10 +129,10 @@ const QUEUE_STATE_BYTES = 102
 const JOB_RULES_VERSION = 2
 /** Flags the state of a queue with the drop policy `refuse`, which is followed by `refusingUntilMs` and `unconfirmedRefusals`. */
 const REFUSES = 8
-/** Flags for `keepsUp`, and for a state that ends with `excused` (feature gate `delivery-windows`). */
+/** Flags for `keepsUp`, and for a state that ends with `excused` (since 0.4.0). */
 const KEEPS_UP = 16
 const HAS_EXCUSED = 32
-/** Flags a state whose last fields are the counts of its dead letters (feature gate `declared-groups`). */
+/** Flags a state whose last fields are the counts of its dead letters (since 0.5.0). */
 const HAS_DEAD = 128
 /** Flags a state that is followed by the fields of `upkeep-record.ts`. */
 const HAS_UPKEEP = 64
@@ -263,7 +263,7 @@ export function decodeQueueState(bytes: Uint8Array): QueueState {
 export const QUEUE_RECORD = recordKind(KIND_QUEUE_STATE, encodeQueueState, decodeQueueState)
 
 const DROP_POLICY_FLAGS = { oldest: 0, newest: 1, refuse: 4 } as const
-/** A flag of limits that end with their origin (feature gate `queue-upkeep`). */
+/** A flag of limits that end with their origin (since 0.5.0). */
 const HAS_ORIGIN = 8
 
 /** A queue's limits, as a field of a command. */

@@ -24,18 +24,18 @@ export interface InsertCommand {
   subscriptionIds: readonly number[]
   message: Message
   dedup: Dedup | null
-  /** Whether drops are added to `QueueState.dropped` (feature gate `queue-admin`). */
+  /** Whether drops are added to `QueueState.dropped` (since 0.4.0). */
   countsDrops?: true | undefined
   /**
-   * Set for an admitted message, with `countsDrops`: when its node last saw the limits change, or 0 (feature gate
-   * `queue-upkeep`).
+   * Set for an admitted message, with `countsDrops`: when its node last saw the limits change, or 0
+   * (since 0.5.0).
    */
   limitsAtMs?: number | undefined
-  /** Further copies of the message (feature gate `subscription-settings`). */
+  /** Further copies of the message (since 0.3.0). */
   copies?: readonly InsertCopy[]
-  /** Used only once the feature gate `queue-limits` is open. */
+  /** Since 0.4.0. */
   allowance?: Allowance
-  /** For a partition of a group's queue: the depth by which the node chose it (feature gate `group-partitions`). */
+  /** For a partition of a group's queue: the depth by which the node chose it (since 0.4.0). */
   depth?: number
   /** For an ordered group: what selects the partition and the member. It is not stored. */
   orderBy?: OrderBy
@@ -43,7 +43,7 @@ export interface InsertCommand {
   extension?: CommandExtension
 }
 
-/** The response to an insert whose node must act on the queue's state (feature gate `queue-upkeep`). */
+/** The response to an insert whose node must act on the queue's state (since 0.5.0). */
 export interface InsertedResponse {
   type: 'inserted'
   result: InsertResult
@@ -82,7 +82,7 @@ export interface TrimCommand extends Fenced {
   floor: number
   /** The sequence number up to which the connection asks to reserve queued messages for sending to the client. */
   window: number
-  /** Needs the feature gate `delivery-windows`. With it, `window` is extended by the dropped entries that it would include. */
+  /** Since 0.4.0. With it, `window` is extended by the dropped entries that it would include. */
   lag?: LagReport
 }
 
@@ -104,7 +104,7 @@ export interface TrimmedResponse {
   load?: QueueLoad
 }
 
-/** Gives an offline session its current limits, unless it has connected since `attachment` (feature gate `queue-upkeep`). */
+/** Gives an offline session its current limits, unless it has connected since `attachment` (since 0.5.0). */
 export interface ReviewLimitsCommand extends InboxRef {
   type: 'review-limits'
   attachment: number
@@ -114,7 +114,7 @@ export interface ReviewLimitsCommand extends InboxRef {
   limitsAtMs: number
 }
 
-/** Deletes one message of a queue, or all if `sequence` is null (feature gate `queue-admin`). */
+/** Deletes one message of a queue, or all if `sequence` is null (since 0.4.0). */
 export interface DiscardCommand extends InboxRef {
   type: 'discard'
   extension?: CommandExtension

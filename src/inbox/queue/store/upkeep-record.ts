@@ -1,5 +1,5 @@
 /**
- * The end of a queue's state with the feature gate `queue-upkeep`. Each field is an f64:
+ * The end of a queue's state, since 0.5.0. Each field is an f64:
  *
  *     limitsAtMs | gapsTo | the fields of `ExpiryState` (optional)
  */

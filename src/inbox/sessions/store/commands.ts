@@ -26,25 +26,25 @@ export const SESSION_COMMANDS = {
   confirm: defineCommand(9, confirm, { ...FENCED, filters: listOf(TEXT) }),
   unsubscribe: defineCommand(10, unsubscribe, { ...FENCED, filters: listOf(TEXT) }, { changesRoutes: true }),
   /**
-   * Stores the position of a stream subscription (feature gate `streams`). A replay slows down when writes queue, and
+   * Stores the position of a stream subscription (since late 0.2.0). A replay slows down when writes queue, and
    * must not take these for live traffic.
    */
   advance: defineCommand(33, advance, { ...FENCED, filter: TEXT, position: POSITION }, { isBackground: true }),
 
   receive: defineCommand(3, receive, { ...FENCED, packetId: VARINT }),
   again: defineCommand(26, receiveAgain, { ...FENCED, packetId: VARINT, digest: VARINT }),
-  /** Replaces `receive` and `again` for a QoS 2 PUBLISH (feature gate `publish-digests`). */
+  /** Replaces `receive` and `again` for a QoS 2 PUBLISH (since 0.7.0). */
   'receive-digest': defineCommand(62, receiveDigest, { ...FENCED, packetId: VARINT, digest: VARINT, dup: BOOLEAN }),
   refuse: defineCommand(27, refuse, { ...FENCED, packetId: VARINT, digest: VARINT }),
   release: defineCommand(4, release, { ...FENCED, packetId: VARINT }),
-  /** Needs the feature gate `publisher-queues`. */
+  /** Since 0.8.0. */
   'mark-routed': defineCommand(
     63,
     markRouted,
     { write: writeMarkRouted, read: readMarkRouted },
     { bytesOf: ({ numbers }) => 8 * numbers.length },
   ),
-  /** Needs the feature gate `publisher-queues`. */
+  /** Since 0.8.0. */
   'note-progress': defineCommand(64, noteProgress, { write: writeProgress, read: readProgress }),
 }
 
@@ -80,29 +80,29 @@ function willOf({ will }: AttachCommand): Message | null {
   return will?.message ?? null
 }
 
-/** A flag of `attach`: the command's user is stored with its will (feature gate `will-sender`). */
+/** A flag of `attach`: the command's user is stored with its will (since 0.3.0). */
 const WILL_HAS_SENDER = 2
 
 /**
  * Marks an `attach` that ends with the presence retention, in its `cleanStart` byte, and a `detach` that ends with a
- * reason, in its `discardWill` byte. Used only once the feature gate `presence` is enabled.
+ * reason, in its `discardWill` byte. Since late 0.2.0.
  */
 const PRESENCE = 4
-/** A flag of `attach` (feature gate `delivery-windows`). */
+/** A flag of `attach` (since 0.4.0). */
 const REPORTS_LAG = 16
 
-/** A flag of `attach` and `restore`: the session's user owns the client id (feature gate `session-owners`). */
+/** A flag of `attach` and `restore`: the session's user owns the client id (since 0.4.0). */
 export const OWNS_CLIENT_ID = 64
 
 /**
  * Marks a will that is followed by the name of its listener. Stored in the byte of `attach` that is otherwise 0 or 1,
- * and used only once the feature gate `will-listener` is enabled.
+ * and used since late 0.2.0.
  */
 const WILL_WITH_LISTENER = 2
 
 /**
  * Marks a session as disconnected because its client's node has died. Stored in the `discardWill` byte, which is
- * otherwise 0 or 1, and used only once the feature gate `fast-takeover` is enabled.
+ * otherwise 0 or 1, and used since early 0.2.0.
  */
 const DETACH_ABANDONED = 2
 

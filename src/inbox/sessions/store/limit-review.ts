@@ -1,5 +1,5 @@
 /**
- * Makes an offline session follow changed limits (feature gate `queue-upkeep`).
+ * Makes an offline session follow changed limits (since 0.5.0).
  *
  * Each insert carries the time at which its node last saw the tenant's settings or users change. A queue whose limits
  * are older postpones its drops, and responds with what the node needs to look them up. The node then proposes

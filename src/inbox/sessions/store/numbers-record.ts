@@ -12,11 +12,11 @@ export interface ReceivedId {
    * rejection resends the message, and the hash identifies it.
    */
   refused: number | null
-  /** A hash of the message. It is absent if the publish precedes the feature gate `publish-digests`, or was restored. */
+  /** A hash of the message. It is absent if the publish precedes 0.7.0, or was restored. */
   digest?: number
-  /** A better hash of the message (feature gate `publisher-queues`). */
+  /** A better hash of the message (since 0.8.0). */
   soundDigest?: number
-  /** Set if the message was routed completely (feature gate `publisher-queues`). A backup leaves it out. */
+  /** Set if the message was routed completely (since 0.8.0). A backup leaves it out. */
   isRouted?: true
 }
 

@@ -39,7 +39,7 @@ export function receive(txn: InboxTxn, command: PacketCommand): Numbered {
  * Stores the digest with the number. A client that has lost its state may reuse a packet id before its PUBREL, and only the
  * digest tells its new message from a retransmission. DUP does not: some clients omit it, and the new message can have it too.
  *
- * The sound digest in the command's extension is stored beside the former one. Nodes see its gate open at different times,
+ * The sound digest in the command's extension is stored beside the former one. Releases before 0.8.0 had none,
  * so either a publish or its retransmission can lack it.
  */
 export function receiveDigest(txn: InboxTxn, command: DigestCommand & { dup: boolean }): Numbered {

@@ -30,8 +30,8 @@ export const SESSION_QUERIES = {
   head: { read: readHead },
   open: { read: readFeedStart },
   /**
-   * Returns the positions of the keys that have a session or a pending will, or belong to another range (feature gate
-   * `session-lookups`).
+   * Returns the positions of the keys that have a session or a pending will, or belong to another range
+   * (since 0.3.0).
    */
   stored: { read: findStored },
   /** Lists the sessions whose keys are in [from, to). The listing stops early at the end of the range. */

@@ -31,7 +31,7 @@ export interface Session {
    */
   nodeIncarnation: number
   user: string
-  /** Set if the user owns the client id (feature gate `session-owners`). */
+  /** Set if the user owns the client id (since 0.4.0). */
   ownsClientId?: true
   address: string
   protocol: 3 | 4 | 5
@@ -42,11 +42,11 @@ export interface Session {
   filtersMax: number
   /** True while the session's connection is recorded as online: see `presence.ts`. */
   hasPresence?: boolean
-  /** See `InboxLimits.origin` (feature gate `queue-upkeep`). */
+  /** See `InboxLimits.origin` (since 0.5.0). */
   limitsSource?: string
   /**
    * Set if the connections that have ended sent no entry after this one, except retained messages. The others up to
-   * `QueueState.sentUpTo` can then still expire (feature gate `publisher-queues`).
+   * `QueueState.sentUpTo` can then still expire (since 0.8.0).
    */
   overtakenAfter?: number
 }

@@ -9,9 +9,9 @@ import { createRecordReader, damaged } from '../../store/wire.ts'
 
 const SUBSCRIPTION_BYTES = 6
 const IS_PENDING = 16
-/** Marks a subscription that ends with a stream position. Used only once the feature gate `streams` is enabled. */
+/** Marks a subscription that ends with a stream position. Since late 0.2.0. */
 const HAS_POSITION = 32
-/** Marks a pending subscription that ends with a `SubscriptionExtension` (feature gate `publisher-queues`). */
+/** Marks a pending subscription that ends with a `SubscriptionExtension` (since 0.8.0). */
 const HAS_EXTENSION = 64
 
 export const POSITION = struct<StreamPosition>({ id: TEXT, offsets: listOf(VARINT) })

@@ -16,7 +16,7 @@ export interface AttachCommand {
   expirySeconds: number
   will: Will | null
   user: string
-  /** Set if the user owns the client id (feature gate `session-owners`). */
+  /** Set if the user owns the client id (since 0.4.0). */
   ownsClientId?: true
   address: string
   protocol: 3 | 4 | 5

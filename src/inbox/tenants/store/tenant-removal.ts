@@ -21,7 +21,7 @@ export const TENANT_COMMANDS = {
 }
 export const TENANT_QUERIES = { 'count-tenant': { read: countTenant } }
 
-/** Deletes some of a tenant's inboxes, from `key` on (feature gate `tenant-lifecycle`). */
+/** Deletes some of a tenant's inboxes, from `key` on (since 0.6.0). */
 export interface RemoveTenantCommand {
   type: 'remove-tenant'
   key: Uint8Array

@@ -13,7 +13,7 @@ import { type DueCommand, disarm, indexSlice, isHere, pruneTimers } from './time
 export const TIMER_COMMANDS = {
   due: defineCommand(18, due, { kind: storedOneOf('the kind of a timer', TIMERS), dueMs: VARINT, number: VARINT }),
   index: defineCommand(19, indexSlice, {}),
-  /** Deletes some stale timers of the range that contains `key` (feature gate `tenant-lifecycle`). */
+  /** Deletes some stale timers of the range that contains `key` (since 0.6.0). */
   'prune-timers': defineCommand(52, pruneTimers, {}),
 }
 

@@ -23,7 +23,7 @@ export interface IndexHead {
   /** True while the sessions of a failed node are being marked as offline in this range. */
   sweeping: boolean
   /**
-   * The progress of deleting stale timers (feature gate `tenant-lifecycle`): the next timer's key, or an empty one at the
+   * The progress of deleting stale timers (since 0.6.0): the next timer's key, or an empty one at the
    * end. It is valid only while the range's end key has this hash, and a merge drops it.
    */
   pruned?: { endHash: number; next: Uint8Array }

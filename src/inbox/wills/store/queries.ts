@@ -5,7 +5,7 @@ import { firingKey } from '../../store/schema.ts'
 import { AWAITED_MAX } from './will.ts'
 
 export const WILL_QUERIES = {
-  /** Returns a client's oldest wills whose publication is not confirmed, encoded (feature gate `will-order`). */
+  /** Returns a client's oldest wills whose publication is not confirmed, encoded (since 0.7.0). */
   'pending-wills': { read: readPending },
 }
 

@@ -10,9 +10,9 @@ export interface StoredWill extends Will {
   dueMs: number
 }
 
-/** The version of a will's record that begins with the name of its listener (feature gate `will-listener`). */
+/** The version of a will's record that begins with the name of its listener (since late 0.2.0). */
 const WILL_LISTENER_VERSION = 2
-/** The version of a will's record that begins with its user and its listener, which may be empty (feature gate `will-sender`). */
+/** The version of a will's record that begins with its user and its listener, which may be empty (since 0.3.0). */
 const WILL_SENDER_VERSION = 3
 
 export function encodeWill(will: StoredWill): Buffer {

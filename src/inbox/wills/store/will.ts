@@ -184,7 +184,7 @@ export function fireAgain(txn: InboxTxn, inbox: InboxState, { number, dueMs }: D
   if (stored === undefined) return 'done'
   const will = decodeWill(stored)
   if (will.dueMs !== dueMs) return 'done'
-  // A will from before the feature gate `will-sender` has no user name. The session's user is the sender only if no client
+  // A will from before 0.3.0 has no user name. The session's user is the sender only if no client
   // has connected since.
   const session = inbox.session.get()
   const isSame = session !== null && !session.attached && session.detachedAtMs <= hlcToMs(will.message.timestamp)

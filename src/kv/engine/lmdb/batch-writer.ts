@@ -99,11 +99,7 @@ export class LmdbBatchWriter implements BatchWriter {
   #applyGroup({ keys, tree }: Writing, group: Uint8Array, first: number): void {
     const { signals } = this.#options
     const view = viewOf(group)
-    const deleter = new RangeDeleter(
-      tree,
-      this.getInternal(DELETIONS_KEY),
-      Atomics.load(signals, SIGNAL.mayDefer) === 1,
-    )
+    const deleter = new RangeDeleter(tree, this.getInternal(DELETIONS_KEY))
     const holes = new Holes(this.getInternal(HOLES_KEY))
     if (Atomics.load(signals, SIGNAL.erases) === 1) this.#scrubber.request(keys)
     // The trie node 0 is the root.
@@ -161,7 +157,7 @@ export class LmdbBatchWriter implements BatchWriter {
     // Deletions come first, because a pass of the scrubber clears only what was deleted before it began.
     if (deletions === undefined) return this.#scrubber.step()
     this.#store.tryCommit(({ keys, tree }) => {
-      const deleter = new RangeDeleter(tree, deletions, true)
+      const deleter = new RangeDeleter(tree, deletions)
       deleter.advance()
       storeChange(keys, DELETIONS_KEY, deleter.end())
     })

@@ -30,16 +30,13 @@ const HEADER_BYTES = 9
 export class RangeDeleter {
   readonly #tree: (family: number) => Tree
   readonly #pending: Deletion[]
-  readonly #mayDefer: boolean
   readonly #deadlineMs = performance.now() + TRANSACTION_MS_MAX
   #changed = false
   #keysLeft = TRANSACTION_KEYS_MAX
 
-  /** @param mayDefer whether this transaction may leave new pending deletions */
-  constructor(tree: (family: number) => Tree, stored: Uint8Array | undefined, mayDefer: boolean) {
+  constructor(tree: (family: number) => Tree, stored: Uint8Array | undefined) {
     this.#tree = tree
     this.#pending = decodeDeletions(stored)
-    this.#mayDefer = mayDefer
   }
 
   /** Returns the new value of DELETIONS_KEY, or null if it is unchanged. An empty value means that none is pending. */
@@ -49,7 +46,7 @@ export class RangeDeleter {
   }
 
   delete(deletion: Deletion): void {
-    const rest = this.#run(deletion, this.#mayDefer && this.#pending.length < PENDING_MAX)
+    const rest = this.#run(deletion, this.#pending.length < PENDING_MAX)
     if (rest !== null) this.#defer(rest)
   }
 

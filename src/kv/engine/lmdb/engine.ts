@@ -3,7 +3,6 @@ import { join } from 'node:path'
 import { BrokerError } from '../../../base/errors.ts'
 import { trackMappedDatabase } from '../../../base/io/process-memory.ts'
 import { systemClock } from '../../../base/time/clock.ts'
-import type { Gate } from '../../../cluster/feature-gates.ts'
 import { DamagedStoreError, DamageLog, type ReadOptions } from '../damage.ts'
 import { countFirst } from '../disk/count.ts'
 import { DiskEngine } from '../disk/disk-engine.ts'
@@ -65,7 +64,6 @@ export class LmdbEngine extends DiskEngine implements Engine {
   protected readonly commit: GroupCommit
   readonly #cursors = new Set<Cursor>()
   readonly #untrack = trackMappedDatabase()
-  #isOpen: (gate: Gate) => boolean = () => false
   #released = false
 
   private constructor({ options, damage, snapshots, signals, stopDelayingExit, writer, opened }: Parts) {
@@ -156,10 +154,6 @@ export class LmdbEngine extends DiskEngine implements Engine {
     return this.commit.write(batch.sync ? batch : { writes: batch.writes, sync: true })
   }
 
-  useGates(isOpen: (gate: Gate) => boolean): void {
-    this.#isOpen = isOpen
-  }
-
   stats(): EngineStats {
     const { diskBytes } = this.#monitor
     const pressure = { level0Files: 0, stalled: false, oldestWriteMs: this.commit.oldestWriteMs }
@@ -185,18 +179,9 @@ export class LmdbEngine extends DiskEngine implements Engine {
     this.#snapshots.close()
   }
 
-  /** Sets the signals for the group that is about to be sent to the storage thread. */
+  /** Sets the signal for the group that is about to be sent to the storage thread. */
   #beginGroup(batches: readonly Batch[]): void {
-    let hasRanges = false
-    let erases = false
-    for (const { writes } of batches) {
-      for (const { family, write } of writes) {
-        hasRanges ||= write.type === 'deleteRange'
-        erases ||= erasedBy(family, write) !== null
-      }
-    }
-    const mayDefer = hasRanges && this.#isOpen('background-deletion')
-    Atomics.store(this.#signals, SIGNAL.mayDefer, Number(mayDefer))
+    const erases = batches.some(({ writes }) => writes.some(({ family, write }) => erasedBy(family, write) !== null))
     Atomics.store(this.#signals, SIGNAL.erases, Number(erases))
   }
 }

@@ -2,7 +2,6 @@ import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { errorMessage } from '../../../base/errors.ts'
-import type { Gate } from '../../../cluster/feature-gates.ts'
 import type { HealthReason } from '../../../cluster/health.ts'
 import { DamagedStoreError, DamageLog, type ReadOptions } from '../damage.ts'
 import { readDurable } from '../disk/durable-marker.ts'
@@ -34,7 +33,6 @@ export class RocksEngine implements Engine {
   /** These differ only during a replacement, when the writer has failed and rejects all writes in their order. */
   #reader!: RocksInstance
   #writer!: RocksInstance
-  #isOpen: ((gate: Gate) => boolean) | null = null
   #isRewriteRequired = (): boolean => true
   #mending: Promise<void> | null = null
   /** Each repeats one of the writes that were rejected during a replacement. */
@@ -150,11 +148,6 @@ export class RocksEngine implements Engine {
     this.#writer.rewriteOnlyIf(isRequired)
   }
 
-  useGates(isOpen: (gate: Gate) => boolean): void {
-    this.#isOpen = isOpen
-    this.#writer.useGates(isOpen)
-  }
-
   close(): Promise<void> {
     this.#closing ??= this.#closeOnce()
     return this.#closing
@@ -180,7 +173,6 @@ export class RocksEngine implements Engine {
     this.#reader = instance
     this.#writer = instance
     instance.rewriteOnlyIf(this.#isRewriteRequired)
-    if (this.#isOpen !== null) instance.useGates(this.#isOpen)
   }
 
   #onFailure(error: Error): void {

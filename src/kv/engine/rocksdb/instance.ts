@@ -4,7 +4,6 @@ import type Binding from 'rocksdb/binding.js'
 import type { Column, Columns, Database, OpenOptions } from 'rocksdb/binding.js'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import { type Clock, systemClock } from '../../../base/time/clock.ts'
-import type { Gate } from '../../../cluster/feature-gates.ts'
 import { isBulk, LAZY_KEY_SPACE_NAMES } from '../../key-spaces.ts'
 import { type Damage, DamageError, type DamageLog, damagedRecord, type ReadOptions, STRICT } from '../damage.ts'
 import { DiskEngine } from '../disk/disk-engine.ts'
@@ -34,7 +33,6 @@ import { BitCorrection } from './correction.ts'
 import { corruptionOf } from './corruption.ts'
 import { type CursorSource, RocksCursor } from './cursor.ts'
 import { closeDatabase, openDatabase, readRows, readValue } from './database.ts'
-import { FamilyDropper } from './drop-families.ts'
 import { ERASURE_KEYS, Erasures } from './erasures.ts'
 import { FileMarker } from './file-marker.ts'
 import { type DatabaseFiles, NO_FILES, readDatabaseFiles } from './files.ts'
@@ -114,7 +112,6 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
   /** Set to 1 to end a running pass of the reclaimer. */
   readonly #stopPass = new Int32Array(new SharedArrayBuffer(4))
   readonly #writeback: Writeback
-  readonly #dropper: FamilyDropper
   readonly #prefetcher: Prefetcher
   readonly #prefetchFromBytes: number
   readonly #cursors = new Set<RocksCursor>()
@@ -147,7 +144,6 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
       clock,
       oldestOutput: () => Number(binding.db_get_property(database, 'rocksdb.min-obsolete-sst-number-to-keep')),
     })
-    this.#dropper = new FamilyDropper(path)
     const logLimit = new LogLimit(tuning)
     this.#prefetcher = new Prefetcher(binding.db_get_handle(database))
     this.#prefetchFromBytes = parts.options.prefetchFromBytes ?? PREFETCH_FROM_BYTES
@@ -407,10 +403,6 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
     this.#erasures.isRewriteRequired = isRequired
   }
 
-  useGates(isOpen: (gate: Gate) => boolean): void {
-    this.#dropper.useGates(isOpen)
-  }
-
   bytes(family: Family): number {
     return this.#usage.bytes(family)
   }
@@ -425,7 +417,6 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
     await this.#prefetcher.close()
     await passEnded
     await this.#writer.close().catch(unlessDamage)
-    const unused = this.#unusedKeySpaces()
     this.#released = true
     for (const cursor of this.#cursors) {
       if (this.#isRetired) cursor.retire()
@@ -435,7 +426,6 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
     const manifest = new Manifest(this.#directory)
     await manifest.refresh().catch(() => {})
     await this.#marker.close(manifest)
-    await this.#dropper.afterClose(unused)
   }
 
   /** Returns the families of the key spaces that this database has never stored. */

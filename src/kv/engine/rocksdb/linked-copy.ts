@@ -1,10 +1,10 @@
-import { constants, copyFile, link, mkdir, readdir, readFile, rm } from 'node:fs/promises'
+import { constants, copyFile, link, mkdir, open, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { BinaryWriter } from '../../../base/bytes/binary.ts'
 import { keyAfter } from '../bytes.ts'
 import type { Span } from '../engine.ts'
-import { appendEdits } from './drop-families.ts'
 import { fileName, numbersOf } from './file-marker.ts'
+import { frameRecord } from './log-format.ts'
 import { Manifest, TAG } from './manifest.ts'
 import { COLUMN_NAMES, type ColumnName } from './tuning.ts'
 
@@ -47,4 +47,21 @@ export async function linkWithout(from: string, to: string, tables: readonly num
   for (const number of logs) if (number >= manifest.firstLog) await copy(fileName(number, 'log'))
   await appendEdits(end, edits)
   return dropped
+}
+
+/** Appends records to the MANIFEST of a closed database, unless it continues after `end`. */
+export async function appendEdits(end: { path: string; offset: number }, edits: readonly Uint8Array[]): Promise<void> {
+  const file = await open(end.path, 'a')
+  try {
+    if ((await file.stat()).size !== end.offset) return
+    let { offset } = end
+    for (const edit of edits) {
+      const record = frameRecord(edit, offset)
+      await file.appendFile(record)
+      offset += record.length
+    }
+    await file.datasync()
+  } finally {
+    await file.close()
+  }
 }

@@ -17,7 +17,7 @@ export interface SlowScan extends Bounds {
 
 /** The `workerData` of `reclaim-worker.ts`. */
 export interface PassRequest {
-  /** The families that have never been written. They keep no log, and must stay without files. */
+  /** The families that have never been written. They keep no log, so they need no flush. */
   unused: readonly ColumnName[]
   handle: bigint
   directory: string

@@ -89,16 +89,13 @@ export class ChecksumVote {
     if (hash === undefined || halted !== null) return
     const electorate = electorateOf(latest, this.#context.isCache)
     const counts = electorate.voters.includes(storeId) || electorate.witnesses.includes(storeId)
-    const allVote = this.#context.allSendChecksums()
-    if (!this.#hasSent && (isLeadersRound || (allVote && counts))) {
+    if (!this.#hasSent && (isLeadersRound || counts)) {
       this.#hasSent = true
       for (const { store } of latest.replicas) {
         if (store !== storeId) outbox.send(store, { type: 'checksum', range: latest.id, index, hash })
       }
     }
-    // Without the feature gate only the leader votes, because older replicas could not end a dispute.
-    const others = [...this.#votes.keys()].filter((store) => store !== storeId)
-    this.#decide(hash, allVote ? electorate : { voters: others.slice(0, 1), witnesses: [] })
+    this.#decide(hash, electorate)
   }
 
   #decide(own: number, electorate: Electorate): void {

@@ -36,7 +36,7 @@ export interface RaftGroupOptions {
   random: Random
   limits?: Partial<RaftLimits>
   /** The store's heartbeats: see `store-heartbeats.ts`. */
-  heartbeats: { readonly isEnabled: boolean; leadershipChanged(): void }
+  heartbeats: { leadershipChanged(): void }
 }
 
 const NO_WRITES: Write[] = []
@@ -89,11 +89,7 @@ export class RaftGroup {
   #announcedIndex = 0
   /** The most bytes sent of any snapshot whose receiver may not have caught up yet. */
   #snapshotBytes = 0
-  /**
-   * An idle Raft group normally stops its heartbeats. It keeps sending them while this set holds any reason to, such as
-   * a range merge.
-   */
-  readonly #awake = new Set<string>()
+  #isKeptAwake = false
 
   constructor(options: RaftGroupOptions) {
     const { replica, replicas, log, config, applied, random, limits, emptiedFor } = options
@@ -377,17 +373,11 @@ export class RaftGroup {
     return ![voters, outgoing, learners, learnersNext].some((ids) => ids.includes(id))
   }
 
-  /**
-   * Makes the Raft group send heartbeats even while idle, for the reason `why`. Passing false for `held` withdraws that
-   * reason. Heartbeats are needed to detect a failed leader during a range merge, and to renew the leases that the
-   * leader grants, unless store heartbeats do that.
-   */
-  keepAwake(wanted: boolean, why: 'merge' | 'match leases' | 'node leases' = 'merge'): void {
-    const held = wanted && (why === 'merge' || !this.#heartbeats.isEnabled)
-    if (held === this.#awake.has(why)) return
-    if (held) this.#awake.add(why)
-    else this.#awake.delete(why)
-    this.#step({ type: 'lease', held: this.#awake.size > 0 })
+  /** Makes the Raft group send heartbeats even while idle. They detect a failed leader during a range merge. */
+  keepAwake(held: boolean): void {
+    if (held === this.#isKeptAwake) return
+    this.#isKeptAwake = held
+    this.#step({ type: 'lease', held })
   }
 
   status(): Status {

@@ -62,8 +62,6 @@ export class Comparison implements Verification {
   readonly #options: ComparisonOptions
   readonly #term: number
   readonly #version: number
-  /** True if the feature gate is closed. The replica then only reads its data, and need not lead. */
-  readonly #isLocal: boolean
   #round: Round | null = null
   #attempts = 0
   #firstAttemptMs = 0
@@ -79,9 +77,8 @@ export class Comparison implements Verification {
     this.#options = options
     this.#term = replica.group.term
     this.#version = epoch.version
-    this.#isLocal = context.scrubsAlone()
     this.position = options.spans[0]!.start
-    this.agreeing = replicas.filter(({ store }) => !this.#isLocal || store === context.storeId)
+    this.agreeing = [...replicas]
     this.beganMs = context.clock.monotonic()
     this.urgent = options.urgent
   }
@@ -148,7 +145,6 @@ export class Comparison implements Verification {
   get #isObsolete(): boolean {
     const { range, group } = this.#parts.replica
     if (range.halted !== null) return true
-    if (this.#isLocal) return false
     if (!group.leads || group.term !== this.#term) return true
     // After a split, some of the keys that the caller has read can no longer be compared here.
     return !this.#options.isPass && (range.dispute !== null || range.latest.epoch.version !== this.#version)
@@ -156,7 +152,7 @@ export class Comparison implements Verification {
 
   #storesToAsk(): string[] {
     const { peers, replica } = this.#parts
-    const stores = this.#isLocal ? [] : peers.list().map(({ store }) => store)
+    const stores = peers.list().map(({ store }) => store)
     if (this.#options.isPass) return stores
     const electors = stores.filter((store) => this.#counts(replica.range.latest, store))
     const sufficient = electors.filter((store) => this.#sufficient?.has(store))

@@ -139,7 +139,7 @@ export class ReplicaScrub {
   }
 
   get #coordinates(): boolean {
-    return this.#parts.replica.group.established || this.#parts.context.scrubsAlone()
+    return this.#parts.replica.group.established
   }
 
   #respond(leader: string, request: ScrubRequest): void {

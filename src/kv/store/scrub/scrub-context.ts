@@ -18,8 +18,6 @@ export interface ScrubContext {
   readonly batches: { readonly writing: boolean; readonly pending: boolean; readonly writeBatch: WriteBatch }
   readonly scrubBudget: ScrubBudget
   readonly repair: RepairPort | undefined
-  scrubsAlone(): boolean
-  allSendChecksums(): boolean
   isCache(store: string): boolean
   outvoted(range: string): void
 }

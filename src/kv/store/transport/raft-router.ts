@@ -84,7 +84,6 @@ export class RaftRouter implements ReplicaOpenListener {
   }
 
   #onScrub(from: string, packet: ScrubPacket): void {
-    this.#context.state.hasScrubbingPeer = true
     const localReplica = this.#registry.initializedReplica(packet.range)
     if (localReplica !== undefined) return localReplica.scrub.receive(from, packet)
     if (packet.type !== 'scrub-request') return

@@ -7,7 +7,7 @@ import { groupLimitsOf } from '../../subscriptions/session-routes.ts'
 /** Maximum groups that are remembered as updated. Above it, all are forgotten, and updated once more. */
 const GROUPS_MAX = 100_000
 
-type GroupInbox = Pick<Inbox, 'acceptsQueueLimits' | 'hasCurrentDefaults' | 'setLimits'>
+type GroupInbox = Pick<Inbox, 'hasCurrentDefaults' | 'setLimits'>
 
 /**
  * Gives a group's queue the tenant's current limits ahead of this node's next message for it. A change therefore also
@@ -34,7 +34,7 @@ export class GroupLimitUpdates {
       this.#hasCurrentDefaults = true
       this.#applied.clear()
     }
-    if (this.#applied.get(tenant)?.get(inbox) === settings || !this.#inbox.acceptsQueueLimits) return
+    if (this.#applied.get(tenant)?.get(inbox) === settings) return
     if (++this.#updates % heapCapacity(GROUPS_MAX) === 0) this.#applied.clear()
     const groups = this.#applied.get(tenant) ?? new Map<InboxId, TenantSettings>()
     this.#applied.set(tenant, groups.set(inbox, settings))

@@ -20,11 +20,6 @@ export interface GroupDeliveryParts {
   others: OtherNodes
   random: Random
   receipts: DeliveryReceipts
-  /**
-   * Whether clean sessions, and not only persistent ones, can consume from a shared subscription's stored queue. False
-   * until every node runs a release that supports this.
-   */
-  queuesServeAll?: () => boolean
 }
 
 /**
@@ -46,8 +41,7 @@ const late = new Publication()
 /**
  * Chooses which member of a shared subscription gets a message. The member may be on any node.
  *
- * If the group has a stored queue, every message goes there, and the queue assigns it to a connected member. That
- * applies once all nodes run a release in which clean sessions can read such a queue. In all other cases:
+ * If the group has a stored queue, every message goes there, and the queue assigns it to a connected member. Otherwise:
  * - A message that no member of this process may receive, or that is too large for them, is offered to the other nodes in turn.
  * - An ordered group (`$oshare`, or listed in `orderedGroups`) chooses by rendezvous hashing of the ordering key over all
  *   members, regardless of capacity.
@@ -55,8 +49,7 @@ const late = new Publication()
  *   process's share of the members. With `groupStrategy: local`, only the members on this node count, on whichever of
  *   its workers, and they are preferred in the next two steps.
  * - A remaining QoS 0 message goes to a node that last had capacity, or else to any member.
- * - A remaining QoS 1 or 2 message, or one that a node has redirected, goes to the group's queue if there is one, or else
- *   is offered to each node in turn.
+ * - A remaining QoS 1 or 2 message, or one that a node has redirected, is offered to each node in turn.
  */
 export class GroupDelivery {
   readonly #parts: GroupDeliveryParts
@@ -113,8 +106,7 @@ export class GroupDelivery {
   }
 
   #deliver(tenant: TenantId, publication: Publication, group: MatchedGroup, expect: Expect): GroupOutcome {
-    const rest = hasInbox(group) ? 'inbox' : 'nobody'
-    if (publication.isForQueuesOnly || (rest === 'inbox' && this.#parts.queuesServeAll?.())) return rest
+    if (hasInbox(group)) return 'inbox'
     const { table, others, node } = this.#parts
     const { identity } = publication
     if (identity !== null && table.repeats.has(tenant, identity, receiverOf(group))) return 'taken'
@@ -135,17 +127,12 @@ export class GroupDelivery {
       return 'taken'
     }
     if (orderBy !== undefined) return this.#deliverOrdered(tenant, publication, group, local, orderBy, expect)
-    if (!hasOtherNodes) {
-      // Prefer a connected member on this node that has capacity. If there is none, the message goes to the group's
-      // stored queue, if it has one.
-      return deliverToLocalMember(local, publication, rest === 'nobody') ? 'taken' : rest
-    }
+    if (!hasOtherNodes) return deliverToLocalMember(local, publication, true) ? 'taken' : 'nobody'
     const siblings = settings.groupStrategy === 'local' ? others.siblings : undefined
     const isTurn = siblings?.size === 0 || this.#isLocalTurn(group, siblings)
     if (isTurn && deliverToLocalMember(local, publication, false)) return 'taken'
     if (publication.qos === 0 && !publication.redirected)
       return this.#deliverQos0(tenant, publication, group, local, siblings)
-    if (rest === 'inbox') return rest
     const message = publication.message()
     const taken = others.dispatchShared({
       tenant,
@@ -207,7 +194,7 @@ export class GroupDelivery {
     const member = this.#pickByKey(group, key, local)
     if (member?.kind === 'inbox') return 'inbox'
     if (member === null || member.node === node) {
-      return deliverToLocalMember(local, publication, true, orderBy) ? 'taken' : hasInbox(group) ? 'inbox' : 'nobody'
+      return deliverToLocalMember(local, publication, true, orderBy) ? 'taken' : 'nobody'
     }
     if (publication.redirected) {
       // The routes are changing, so the next node may have no member either. Offers visit each node at most once.

@@ -82,8 +82,7 @@ export class SessionReceiver implements Receiver {
     this.#topics = topics
     this.#limits = limits
     const { table, node, settings, receipts, others, random = systemRandom } = parts
-    const queuesServeAll = () => parts.inbox.acceptsTransientMembers
-    this.#groups = new GroupDelivery({ table, node, settings, others, random, receipts, queuesServeAll })
+    this.#groups = new GroupDelivery({ table, node, settings, others, random, receipts })
   }
 
   #queuedBytes(tenant: TenantId, publication: Publication, entry: TopicEntry): number {
@@ -183,7 +182,6 @@ export class SessionReceiver implements Receiver {
       targets = publication.qos === 0 && own.some(isDeclared) ? this.#withinQuota(tenant, publication, own) : own
     }
     completion.matched += targets.length
-    if (publication.isForQueuesOnly) targets = targets.filter(({ qos }) => qos > 0)
     if (targets.length > 0)
       this.#insert(tenant, publication, targets, entry, completion, allowanceOf(publication, completion))
     const sessions = isLarge ? ListedSessions.of(entry.inboxes) : entry.unlisted
@@ -200,7 +198,6 @@ export class SessionReceiver implements Receiver {
     const publication = new Publication()
     publication.fromMessage(message)
     publication.identity = source.identity
-    publication.isForQueuesOnly = source.isForQueuesOnly
     const { dedup } = completion
     const { payloadBytes, qos, topic, publisher } = publication
     const allowance = allowanceOf(publication, completion)
@@ -237,8 +234,7 @@ export class SessionReceiver implements Receiver {
         const deletion = this.#topics.deletion(tenant)
         if (deletion !== null) return done(deletion)
         release(Math.min(reserved, inboxes.length * payloadBytes))
-        let targets = this.#sliceTargets(tenant, publication, inboxes)
-        if (publication.isForQueuesOnly) targets = targets.filter((target) => target.qos > 0)
+        const targets = this.#sliceTargets(tenant, publication, inboxes)
         const cost = countCopies(targets) * payloadBytes
         if (cost > prepaid) use.charge(rate, cost - prepaid)
         prepaid = Math.max(0, prepaid - cost)
@@ -302,8 +298,7 @@ export class SessionReceiver implements Receiver {
   }
 
   #copiesEach(tenant: TenantId): boolean {
-    const { settings, inbox } = this.#parts
-    return settings.of(tenant).overlappingSubscriptions === 'copy-each' && inbox.acceptsSubscriptionSettings === true
+    return this.#parts.settings.of(tenant).overlappingSubscriptions === 'copy-each'
   }
 
   #cachedTargets(publication: Publication, entry: TopicEntry): InsertTarget[] {
@@ -318,11 +313,10 @@ export class SessionReceiver implements Receiver {
     targets: readonly InsertTarget[],
     { inboxes, groups, isSlice }: Routes,
     completion: PublishCompletion,
-    wanted: Allowance | undefined,
+    allowance: Allowance | undefined,
   ): void {
     const { dedup } = completion
-    const { identity, isForQueuesOnly } = publication
-    const allowance = wanted !== undefined && this.#parts.inbox.acceptsQueueLimits ? wanted : undefined
+    const { identity } = publication
     const settle = completion.expect()
     const copies = countCopies(targets)
     const bytes = copies * publication.payloadBytes
@@ -394,7 +388,7 @@ export class SessionReceiver implements Receiver {
           if (result === 'overfull' && watched++ < WATCHED_MAX) this.#watchFull(tenant, target.inbox)
           else if (result === 'absent') {
             removeStaleRoutes(this.#parts, tenant, target, { inboxes, groups })
-            if (!isForQueuesOnly) this.#toCleanMember(tenant, message, identity, target, groups, completion)
+            this.#toCleanMember(tenant, message, identity, target, groups, completion)
           } else if (
             result === 'dropped' &&
             (target.qos > 0 ||

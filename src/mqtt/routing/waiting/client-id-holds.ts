@@ -37,7 +37,7 @@ export interface HoldList {
   awaited?: { incarnation: number; ids: number[] }
 }
 
-/** The response is the first live id that the receiver lacks, or null. Needs the feature gate `publisher-queues`. */
+/** The response is the first live id that the receiver lacks, or null. */
 export const CLIENT_ID_HOLDS: RequestChannel<HoldList, { lacks: number | null }> = {
   type: 'request',
   number: CHANNEL.handovers,
@@ -98,13 +98,12 @@ export class ClientIdHolds {
 
   /**
    * Makes the other processes hold a client id until `until` settles. Resolves when the reachable ones do, when `until`
-   * settles, or after {@link ANNOUNCE_MS_MAX}. Returns null, and holds nothing, if the gate is closed or there are
-   * {@link HOLDS_MAX} holds.
+   * settles, or after {@link ANNOUNCE_MS_MAX}. Returns null, and holds nothing, if there are {@link HOLDS_MAX} holds.
    * @param awaited called when something waits for the hold in another process
    */
   announce(tenant: TenantId, clientId: string, until: Promise<unknown>, awaited: () => void): Promise<void> | null {
     if (this.#cluster === undefined) return Promise.resolve()
-    if (!this.#cluster.isOpen('publisher-queues') || this.#live.size >= HOLDS_MAX) return null
+    if (this.#live.size >= HOLDS_MAX) return null
     const id = this.#nextId++
     this.#live.set(id, { hold: [id, tenant, clientId], awaited })
     return new Promise((resolve) => {

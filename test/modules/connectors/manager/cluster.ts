@@ -1,6 +1,6 @@
 import { BrokerError } from '../../../../src/base/errors.ts'
 import { type Clock, seededRandom } from '../../../../src/base/time/clock.ts'
-import { ALL_GATES, type Gate } from '../../../../src/cluster/feature-gates.ts'
+import { ALL_GATES } from '../../../../src/cluster/feature-gates.ts'
 import type { Connector, ConnectorControl, PartitionStatus } from '../../../../src/connectors/contract.ts'
 import { parseDefinition } from '../../../../src/connectors/definition.ts'
 import {
@@ -27,8 +27,6 @@ export class FakeCluster {
   queued = 0
   hasMetaQuorum = true
   hasInboxQuorum = true
-  /** Whether gossip reports that the other nodes' files accept a value. */
-  filesAgree = true
   /** The nodes that gossip reports as down. */
   readonly stopped = new Set<string>()
   readonly onFilesChanged: (() => void)[] = []
@@ -88,13 +86,12 @@ export class FakeCluster {
   }
 
   readonly peers: NonNullable<ConnectorsOptions['peers']> = {
-    allows: () => this.filesAgree,
     isStopped: (node) => this.stopped.has(node),
     watch: (listener) => this.onFilesChanged.push(listener),
   }
 
   /** Opens all feature gates but `closed`. */
-  constructor(closed: readonly Gate[] = []) {
+  constructor(closed: readonly string[] = []) {
     for (const gate of ALL_GATES) if (!closed.includes(gate)) this.state.gates.add(gate)
   }
 

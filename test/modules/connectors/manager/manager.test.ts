@@ -148,11 +148,11 @@ describe('connectors from the configuration', () => {
     return control
   }
 
-  test('nothing is stored before the gate opens and a quorum exists', async () => {
+  test('nothing is stored before the cluster has formed and a quorum exists', async () => {
     cluster = new FakeCluster(['connectors'])
     const control = cluster.start('n1', { hook: HOOK })
     const refused = expect(control.create(TENANT, 'b', HOOK)).rejects.toMatchObject(
-      failure('UNAVAILABLE', 'feature gate'),
+      failure('UNAVAILABLE', 'has not finished forming'),
     )
     const waited = cluster.nodes.get('n1' as NodeId)!.manager.configured(3_000)
     await cluster.run(3_000)
@@ -164,21 +164,6 @@ describe('connectors from the configuration', () => {
     cluster.hasMetaQuorum = true
     await cluster.run(2_000)
     expect(cluster.owners()).toEqual(['n1'])
-  })
-
-  test('a PostgreSQL connector waits for its own gate, and does not hold up the others', async () => {
-    cluster = new FakeCluster(['postgres-connector'])
-    const db = { type: 'postgres', url: 'postgres://user@127.0.0.1:1/main', out: [{ filter: '#', table: 't' }] }
-    const control = cluster.start('n1', { db, hook: HOOK })
-    const refused = expect(control.create(TENANT, 'b', db)).rejects.toMatchObject(
-      failure('UNAVAILABLE', 'feature gate "postgres-connector"'),
-    )
-    await cluster.run(10_000)
-    await refused
-    expect(await control.list(null)).toMatchObject([{ name: 'hook' }])
-    cluster.apply({ type: 'gate', gate: 'postgres-connector' })
-    await cluster.run(10_000)
-    expect(await control.list(null)).toMatchObject([{ name: 'db' }, { name: 'hook' }])
   })
 
   test('nodes with the same file create one connector, which can only be paused, also across a restart', async () => {

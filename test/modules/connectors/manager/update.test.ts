@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest'
 import { MASK } from '../../../../src/base/text/redaction.ts'
-import type { Gate } from '../../../../src/cluster/feature-gates.ts'
 import { parseDefinition } from '../../../../src/connectors/definition.ts'
 import { parseFormerRules, redactRules } from '../../../../src/connectors/manager/former-rules.ts'
 import { DEFAULT_TENANT as TENANT } from '../../../../src/domain/ids.ts'
@@ -11,8 +10,8 @@ const BRIDGE = { type: 'mqtt', url: 'mqtt://127.0.0.1:1', out: [{ filter: 'a/#' 
 const LAKE = { type: 'kafka', brokers: ['127.0.0.1:1'], out: [{ filter: 'a/#', topic: 'a', headers: ['k: hush'] }] }
 const EVENTS = { types: ['client.*'], topic: 'events' }
 
-async function created(definition: object, queued: number, closed: readonly Gate[] = []) {
-  const cluster = new FakeCluster(closed)
+async function created(definition: object, queued: number) {
+  const cluster = new FakeCluster()
   const control = cluster.start('n1')
   await control.create(TENANT, 'c', definition)
   await cluster.run()
@@ -54,11 +53,6 @@ test('the runner gets the removed rules and events, newest first, and the API do
     { out: LAKE.out, events: { topic: null } },
   ])
   expect(JSON.stringify([view, control.known()])).not.toContain('hush')
-})
-
-test('before the feature gate is open, an update says that messages become dead letters', async () => {
-  const { update } = await created(BRIDGE, 20, ['bridge-state'])
-  expect((await update({ out: [{ filter: 'b/#' }] })).warnings.at(-1)).toContain('becomes a dead letter')
 })
 
 test('the old runner stops before messages of a new filter can reach it', async () => {

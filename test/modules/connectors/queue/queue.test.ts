@@ -1,5 +1,5 @@
 /** The connectors' queues on the real inbox, router and leases, in a simulated cluster of three nodes. */
-import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
+import { beforeAll, describe, expect, test } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import type { Connector, InboundMessage, OutboundMessage, PartitionQueue } from '../../../../src/connectors/contract.ts'
@@ -11,7 +11,6 @@ import { connectorInbox, partitionOf } from '../../../../src/domain/connector-in
 import type { TenantId } from '../../../../src/domain/ids.ts'
 import { NO_BYTES, NO_EXPIRY } from '../../../../src/domain/message.ts'
 import { ApiPublisher } from '../../../../src/features/messages/publisher.ts'
-import { InboxNode } from '../../../../src/inbox/store-client.ts'
 import { verifyNode } from '../../../../src/node/verify.ts'
 import type { CallContext } from '../../../../src/rpc/index.ts'
 import type { Machine } from '../../../simulation/world/node.ts'
@@ -257,20 +256,6 @@ describe('a full backlog', () => {
     expect(textsOf(await take(queue, 150))).toEqual(numbers(0, 150))
     await done(queue.close())
     expect([other.got, client.closed]).toEqual([numbers(0, 150), false])
-  })
-
-  test('until the gate opens, space that is freed just after a refusal does not let a later message overtake', async () => {
-    const gate = vi.spyOn(InboxNode.prototype, 'acceptsQueueUpkeep', 'get').mockReturnValue(false)
-    onTestFinished(() => gate.mockRestore())
-    const connector = await created('order', { messagesMax: 1 })
-    const [one, two] = [await connected(it, b, { id: 'order1' }), await connected(it, a, { id: 'order2' })]
-    await publishAll(one, 'order/t', ['0'])
-    const queue = await open(c, connector)
-    expect(await publishAll(one, 'order/t', ['1'])).toEqual([QUOTA_EXCEEDED])
-    await take(queue, 1)
-    await done(queue.close())
-    expect((await backlogOf(connector)).messages).toBe(0)
-    expect(await publishAll(two, 'order/t', ['2'])).toEqual([QUOTA_EXCEEDED])
   })
 
   test('a rule with QoS 0 never refuses the publisher', async () => {

@@ -1,8 +1,11 @@
 /** Paging through settings and rows. The sessions and retained messages are covered by cluster.test.ts. */
+
 import { expect, test } from 'vitest'
+import { ALL_GATES, NOT_FORMED } from '../../../../src/cluster/feature-gates.ts'
 import type { NodeId, TenantId } from '../../../../src/domain/ids.ts'
 import { BackupExport } from '../../../../src/features/backup/export.ts'
 import { type BackupRecord, decodeRecords } from '../../../../src/features/backup/format/index.ts'
+import { CATCH_UP_MS_MAX } from '../../../../src/kv/controller/meta-settings.ts'
 import { MetaState } from '../../../../src/kv/meta/state.ts'
 import { MemoryRecords } from '../../../support/memory-records.ts'
 import { TestClock } from '../../inbox/harness.ts'
@@ -11,7 +14,7 @@ import { DELAYED, FORMAT } from './sample.ts'
 function createCluster(id = 'one') {
   const state = new MetaState()
   state.cluster = { id, name: id, founder: 'n1' as NodeId, foundedMs: 0 }
-  state.gates.add('backup')
+  for (const gate of ALL_GATES) state.gates.add(gate)
   const leader = { revision: 0 }
   const clock = new TestClock()
   const records = new MemoryRecords()
@@ -30,7 +33,7 @@ function createCluster(id = 'one') {
     },
     features: {
       delayed: { exportPage: async () => ({ messages: [DELAYED], next: null }) },
-      streams: { catalog: { list: () => expect.unreachable('The gate is closed') } },
+      streams: { catalog: { get: () => undefined, after: () => undefined } },
     },
   })
   const set = (section: string, name: string) => {
@@ -53,13 +56,11 @@ async function readAll(pages: BackupExport, tenant: string | null): Promise<Back
   return records
 }
 
-const namesOf = (records: readonly BackupRecord[]) => records.map((record) => 'name' in record && record.name)
+const namesOf = (records: readonly BackupRecord[]) =>
+  records.filter(({ type }) => type !== 'delayed').map((record) => 'name' in record && record.name)
 
-test('delayed messages are read only once their feature gate is open', async () => {
-  const { pages, state } = createCluster()
-  expect(await readAll(pages, null)).toEqual([])
-  state.gates.add('delayed')
-  expect(await readAll(pages, null)).toEqual([DELAYED])
+test('delayed messages are read', async () => {
+  expect(await readAll(createCluster().pages, null)).toEqual([DELAYED])
 })
 
 test('settings and rows that span pages are exported once, without internal settings and the audit log', async () => {
@@ -100,10 +101,12 @@ test("a tenant's cursors do not name another tenant's connector", async () => {
   expect(positions.join()).not.toContain('private')
 })
 
-test('a backup is refused while its gate is closed', async () => {
-  const { pages, state } = createCluster()
+test('a backup waits for the cluster to form, and is then refused', async () => {
+  const { pages, state, clock } = createCluster()
   state.gates.clear()
-  await expect(pages.page(WHOLE, null)).rejects.toThrow('the feature gate "backup" opens')
+  const refused = expect(pages.page(WHOLE, null)).rejects.toThrow(NOT_FORMED)
+  clock.advance(CATCH_UP_MS_MAX)
+  await refused
 })
 
 test('a backup cannot be continued in another cluster', async () => {

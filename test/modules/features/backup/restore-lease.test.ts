@@ -1,15 +1,23 @@
 /** The barrier of a restore is a lease until the restore has written, on a simulated clock. */
+
 import { expect, test } from 'vitest'
 import { silentLogger } from '../../../../src/base/logging.ts'
+import { ALL_GATES } from '../../../../src/cluster/feature-gates.ts'
 import { RestoreControl } from '../../../../src/features/backup/restore/control.ts'
-import { followRestores, RESTORE_LEASE_MS } from '../../../../src/features/backup/restore/state.ts'
+import {
+  encodeRestore,
+  followRestores,
+  RESTORE_LEASE_MS,
+  RESTORES_SECTION,
+} from '../../../../src/features/backup/restore/state.ts'
 import { type MetaAccess, MetaSettings } from '../../../../src/kv/controller/meta-settings.ts'
-import { GATE_HOLD, type MetaChange, type SettingChange } from '../../../../src/kv/meta/index.ts'
+import type { MetaChange, SettingChange } from '../../../../src/kv/meta/index.ts'
 import { MetaState } from '../../../../src/kv/meta/state.ts'
 import { Barriers } from '../../../../src/mqtt/index.ts'
+import { limitRefusal } from '../../kv/meta/limit-refusal.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 
-function cluster({ isHeld = false } = {}) {
+function cluster() {
   const [state, clock, barriers] = [new MetaState(), new ManualClock(), new Barriers()]
   const listeners = new Set<(change: MetaChange) => void>()
   const apply = (change: MetaChange) => {
@@ -29,10 +37,13 @@ function cluster({ isHeld = false } = {}) {
       type: 'setting',
       setting: state.setting(section, name),
     }),
-    mutate: async (_: unknown, { changes }: { changes: SettingChange[] }) => {
+    mutate: async (_: unknown, command: Parameters<typeof limitRefusal>[1]) => {
+      const { changes } = command
       const isCurrent = ({ section, name, expected }: SettingChange) =>
         expected === null || expected === (state.setting(section, name)?.version ?? 0)
       if (!changes.every(isCurrent)) return { type: 'refused', reason: 'conflict' }
+      const refusal = limitRefusal(state, command)
+      if (refusal !== null) return refusal
       for (const change of changes) set(change)
       return { type: 'done', revision: state.revision }
     },
@@ -42,10 +53,7 @@ function cluster({ isHeld = false } = {}) {
     return () => listeners.delete(listener)
   }
   const access = { meta: range, local: { state, watch } } as unknown as MetaAccess
-  const openGate = () => apply({ type: 'gate', gate: 'restore-lease' })
-  apply({ type: 'gate', gate: 'restore-barrier' })
-  if (isHeld) set({ ...GATE_HOLD, value: new Uint8Array(0) })
-  else openGate()
+  for (const gate of ALL_GATES) apply({ type: 'gate', gate })
   followRestores(access.local, barriers, false, clock)
   const meta = new MetaSettings(access, clock)
   const control = new RestoreControl({ meta, barriers, awaitRevision: async () => [], clock, log: silentLogger })
@@ -53,7 +61,7 @@ function cluster({ isHeld = false } = {}) {
     clock.advance(ms)
     return barriers.ofClient('acme') !== null
   }
-  return { control, refusesAfter, openGate }
+  return { control, refusesAfter, set }
 }
 
 test.each(['checking', 'writing'] as const)('the phase %s lapses unless batches renew it', async (phase) => {
@@ -85,12 +93,11 @@ test.each([0, 2 * RESTORE_LEASE_MS])('a batch that writes after %i ms makes the 
 test.each([
   ['checking', false],
   ['writing', true],
-] as const)('the phase %s has no lease while older nodes may write batches', async (phase, outlastsUpgrade) => {
-  const { control, refusesAfter, openGate } = cluster({ isHeld: true })
-  await control.advance('b', phase, ['acme'])
-  expect(await refusesAfter(10 * RESTORE_LEASE_MS)).toBe(true)
-  openGate()
+] as const)('the phase %s of 0.4.0 has no lease, and outlasts the upgrade: %s', async (phase, outlastsUpgrade) => {
+  const { refusesAfter, set } = cluster()
+  set({ section: RESTORES_SECTION, name: 'b', value: encodeRestore({ phase, tenants: ['acme'], sinceMs: 0 }) })
   expect(await refusesAfter(0)).toBe(outlastsUpgrade)
+  expect(await refusesAfter(10 * RESTORE_LEASE_MS)).toBe(outlastsUpgrade)
 })
 
 test('lapsed restores do not count towards the limit', async () => {

@@ -19,7 +19,6 @@ test('a member that connected after an interrupted restore still admits the back
   await restoreQueues({
     parts,
     records: [SESSION, { type: 'subscription', tenant, clientId, filter: '$share/workers/jobs', ...options }],
-    isCivil: false,
     options: {
       backup: 'b',
       replace: false,

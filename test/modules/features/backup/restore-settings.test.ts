@@ -18,39 +18,37 @@ function cluster(...features: string[]) {
   return async (json: string) => {
     const report = new RestoreReport(FORMAT)
     const record = { type: 'setting', section: 'tenants', name: 'acme', value: Buffer.from(json) } as const
-    await STAGE.restore!({ parts, records: [record], isCivil: false, options: {} as RestoreOptions, report }, {})
+    await STAGE.restore!({ parts, records: [record], options: {} as RestoreOptions, report }, {})
     const stored = meta.observer.state.setting('tenants', 'acme')
     return { stored: stored && Buffer.from(stored.value).toString(), report }
   }
 }
 
 test('a setting whose gate is open is restored', async () => {
-  const { stored, report } = await cluster('presence')('{"presence":true,"maximumQos":1}')
-  expect(stored).toBe('{"presence":true,"maximumQos":1}')
+  const { stored, report } = await cluster('unlimited-queues')('{"queueBytesMax":0,"maximumQos":1}')
+  expect(stored).toBe('{"queueBytesMax":0,"maximumQos":1}')
   expect(report.warnings).toEqual([])
 })
 
 test('settings with a closed gate or of a newer version are skipped by name, and the restore can be repeated', async () => {
   const restore = cluster()
-  const json = '{"presence":true,"maximumQos":1,"moon":1}'
+  const json = '{"queueBytesMax":0,"maximumQos":1,"moon":1}'
   const { stored, report } = await restore(json)
   expect(stored).toBe('{"maximumQos":1}')
   expect(report.warnings).toEqual([
     'Skipped "moon" in the settings of tenant "acme": this version does not know it',
-    'Skipped "presence" in the settings of tenant "acme": the feature gate "presence" is closed; set it after `flockmq gates release`',
+    'Skipped "queueBytesMax" in the settings of tenant "acme": the feature gate "unlimited-queues" is closed; set it after `flockmq gates release`',
   ])
   expect((await restore(json)).report.counts.present.setting).toBe(1)
 })
 
-test('presenceClientIds needs its own gate, and is stored as a list of texts', async () => {
+test('presenceClientIds is stored as a list of texts', async () => {
   const json = '{"presence":true,"presenceClientIds":["meter-*","pump"]}'
-  const { stored, report } = await cluster('presence')(json)
-  expect([stored, report.warnings]).toEqual(['{"presence":true}', [expect.stringContaining('"presence-client-ids"')]])
-  expect((await cluster('presence', 'presence-client-ids')(json)).stored).toBe(json)
+  expect((await cluster()(json)).stored).toBe(json)
 })
 
 test('a record without any storable setting is skipped', async () => {
-  const { stored, report } = await cluster()('{"presence":true}')
+  const { stored, report } = await cluster()('{"queueBytesMax":0}')
   expect([stored, report.counts.skipped.setting, report.conflicts]).toEqual([null, 1, 0])
 })
 

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
+import { BASELINE_GATES } from '../../../../src/cluster/baseline-gates.ts'
 import type { TenantId } from '../../../../src/domain/ids.ts'
 import { BackupExport } from '../../../../src/features/backup/export.ts'
 import {
@@ -43,7 +44,7 @@ const format = formatWith([...INBOX_BACKUP, RETAIN_BACKUP, sectionStage(MEMOS), 
 const memo = (tenant: string, name: string, text: string) =>
   ({ type: 'memo', tenant, name, value: Buffer.from(text) }) as unknown as BackupRecord
 
-function cluster(features = ['backup', 'memos']) {
+function cluster(features = [...BASELINE_GATES, 'memos']) {
   const meta = new LocalMeta().found('n1')
   meta.one({ type: 'register', host: host('n1'), incarnation: 2, features })
   const metaRanges = {
@@ -110,7 +111,9 @@ test.each([
 })
 
 test('a section is not restored while its gate is closed', async () => {
-  await expect(cluster(['backup']).restore([memo('acme', 'a', '1')])).rejects.toThrow('the feature gate "memos" opens')
+  await expect(cluster([...BASELINE_GATES]).restore([memo('acme', 'a', '1')])).rejects.toThrow(
+    'the feature gate "memos" opens',
+  )
 })
 
 test('only a reader that has the stage accepts its records', async () => {

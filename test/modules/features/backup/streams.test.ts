@@ -7,12 +7,10 @@ import { afterAll, beforeAll, expect, test, vi } from 'vitest'
 import type { TenantId } from '../../../../src/domain/ids.ts'
 import { createBackup } from '../../../../src/features/backup/cli/create.ts'
 import { type RestoreFlags, restore } from '../../../../src/features/backup/cli/restore.ts'
-import { type BackupRecord, decodeRecords, encodeRecords } from '../../../../src/features/backup/format/index.ts'
+import { type BackupRecord, decodeRecords } from '../../../../src/features/backup/format/index.ts'
 import { decodePage } from '../../../../src/features/backup/pages.ts'
 import { RestoreBatcher } from '../../../../src/features/backup/restore/batches.ts'
 import type { RestoreReport } from '../../../../src/features/backup/restore/report.ts'
-import { restoreBatch } from '../../../../src/features/backup/restore/restore.ts'
-import type { RestoreParts } from '../../../../src/features/backup/stage.ts'
 import { type Broker, startBroker } from '../../../../src/index.ts'
 import { until } from '../../../support/wait.ts'
 import {
@@ -240,13 +238,4 @@ test.each<[string, BackupRecord[]]>([
   ['an invalid position', [SESSION, { ...STREAM_SUBSCRIPTION, filter: 't' }]],
 ])('the format refuses records with the error "%s"', async (problem, records) => {
   await expect(bytesOf(records)).rejects.toThrow(problem)
-})
-
-test('a subscription with ;prefix is not restored while a node cannot resume it', async () => {
-  const state = { cluster: 'c', isOpen: (gate: string) => gate !== 'stream-prefix' }
-  const block = encodeRecords(FORMAT, [SESSION, { ...STREAM_SUBSCRIPTION, filter: '$stream/s;prefix/#' }])
-  const options = { backup: HEADER.id } as Parameters<typeof restoreBatch>[2]
-  await expect(
-    restoreBatch({ format: FORMAT, meta: { state } } as unknown as RestoreParts, block, options),
-  ).rejects.toThrow('the feature gate "stream-prefix" opens')
 })

@@ -104,6 +104,8 @@ test('a full list refuses a new ban, but not a change', async () => {
     await records.write(Array.from({ length: 500 }, (_, i) => encodeBan({ ...terms, value: `c${at + i}` })))
   }
   expect(match({ clientId: 'c9999' })).toBe('client')
+  // An operator has a reserve above the tenant's quota.
+  for (let at = 0; at < 1_000; at++) await ban('client', `reserve${at}`)
   await expect(ban('client', 'more')).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' })
   await expect(ban('client', 'c1', 5)).resolves.toMatchObject({ expiresMs: 1_005_000 })
 })

@@ -15,13 +15,12 @@ function requestOf(tenant: string, fields: Partial<CommandRequest> = {}): Comman
 }
 
 /** A node that confirms subscriptions on request, and acknowledges no publish. */
-function setup(canWithdraw = true) {
+function setup() {
   const world = new World({ seed: 1 })
   const subscribers = new Map<object, (error: Error | null) => void>()
   const expiries: (number | null)[] = []
   const earlyMs: (number | undefined)[] = []
   const requester = new Requester({
-    canWithdraw: () => canWithdraw,
     clock: world.clock,
     topics: { fitsLimits: () => true },
     table: {
@@ -53,16 +52,15 @@ test('a command is published only once its subscription is routed, and expires w
 })
 
 test.each([
-  { given: {}, transitMs: 0, isOpen: true, published: [10, 1] },
-  { given: {}, transitMs: 4_300, isOpen: true, published: [6, 300] },
-  { given: {}, transitMs: 4_300, isOpen: false, published: [6, 0] },
-  { given: {}, transitMs: 10_000, isOpen: true, published: [] },
-  { given: { expirySeconds: 0 }, transitMs: 0, isOpen: true, published: [0, 0] },
-  { given: { expirySeconds: 2 }, transitMs: 300, isOpen: true, published: [2, 1] },
-  { given: { expirySeconds: 10 }, transitMs: 300, isOpen: true, published: [10, 300] },
-  { given: { expirySeconds: 11 }, transitMs: 300, isOpen: true, published: [11, 0] },
-])('the expiry and withdrawal of a command with a timeout of 10 s: %j', ({ given, transitMs, isOpen, published }) => {
-  const { world, subscribers, expiries, earlyMs, send } = setup(isOpen)
+  { given: {}, transitMs: 0, published: [10, 1] },
+  { given: {}, transitMs: 4_300, published: [6, 300] },
+  { given: {}, transitMs: 10_000, published: [] },
+  { given: { expirySeconds: 0 }, transitMs: 0, published: [0, 0] },
+  { given: { expirySeconds: 2 }, transitMs: 300, published: [2, 1] },
+  { given: { expirySeconds: 10 }, transitMs: 300, published: [10, 300] },
+  { given: { expirySeconds: 11 }, transitMs: 300, published: [11, 0] },
+])('the expiry and withdrawal of a command with a timeout of 10 s: %j', ({ given, transitMs, published }) => {
+  const { world, subscribers, expiries, earlyMs, send } = setup()
   void send(requestOf('a', { command: { topic: 'command', ...given }, forwardedAtMs: world.clock.now() - transitMs }))
   for (const confirm of subscribers.values()) confirm(null)
   expect([...expiries, ...earlyMs]).toEqual(published)

@@ -70,19 +70,15 @@ test('every rule is listed with its source, and its text parses back to the effe
   }
 })
 
-test('the feature gate allows the rules that older nodes cannot parse', async () => {
-  const { balancerAdmin, state } = world()
+test('setting one rule leaves the others as they are', async () => {
+  const { balancerAdmin } = world()
   const shown = (name: string) => balancerAdmin.rules().find((rule) => rule.name === name)!.value
-  await expect(balancerAdmin.set('spreadLoad', '500')).rejects.toThrow('the feature gate "load-balancing"')
-  state.apply({ type: 'gate', gate: 'load-balancing' })
   await balancerAdmin.set('spreadLoad', '500')
   expect(['spreadLoad', 'enabled.merge', 'mergeCoolDownMs'].map(shown)).toEqual(['500', 'true', '600000'])
 })
 
-test('the demotion of slow nodes can be turned off only once its gate is open', async () => {
-  const { balancerAdmin, state } = world()
-  await expect(balancerAdmin.set('enabled.slow-nodes', 'off')).rejects.toThrow('the feature gate "slow-nodes"')
-  state.apply({ type: 'gate', gate: 'slow-nodes' })
+test('the demotion of slow nodes can be turned off', async () => {
+  const { balancerAdmin } = world()
   await balancerAdmin.set('enabled.slow-nodes', 'off')
   expect(balancerAdmin.list().balancers).toContainEqual({ name: 'slow-nodes', enabled: false, source: 'set' })
 })

@@ -4,7 +4,7 @@ import { expect, onTestFinished, test, vi } from 'vitest'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import { asCivil } from '../../../../src/base/time/civil-time.ts'
 import { systemClock } from '../../../../src/base/time/clock.ts'
-import { ALL_GATES } from '../../../../src/cluster/feature-gates.ts'
+import { ALL_GATES, NOT_FORMED } from '../../../../src/cluster/feature-gates.ts'
 import type { Config } from '../../../../src/config/index.ts'
 import type { TenantId } from '../../../../src/domain/ids.ts'
 import { BUILT_IN_LISTS_MAX, RuleCatalog } from '../../../../src/features/rules/catalog.ts'
@@ -116,7 +116,7 @@ test('the stored bytes are frozen', () => {
     format,
   )
   expect(rulesFeature.sections.map(({ name }) => name)).toEqual(['rules', 'configured-rules'])
-  expect(rulesFeature.backup).toMatchObject({ types: [{ field: 13 }], export: { code: 11, gate: 'rules' } })
+  expect(rulesFeature.backup).toMatchObject({ types: [{ field: 13 }], export: { code: 11 } })
 })
 
 test('rules are compiled on first use, and once per change', () => {
@@ -207,15 +207,15 @@ test('the file that changed last wins, and an outdated file does not come back',
   expect([...state.settings.keys()]).toEqual(['files-reported'])
 })
 
-test('a file waits for the gate with a warning, and its rule hides an API rule of the same name', async () => {
+test('a file waits for the cluster to form with a warning, and its rule hides an API rule of the same name', async () => {
   const { apply, start, store, catalog, log, state } = cluster()
   state.gates.delete('rules')
   const node = await start('n1', ['a'], 1)
   expect(log.warn).toHaveBeenCalledWith(
-    { reason: expect.stringContaining('gate "rules"') },
+    { reason: expect.stringContaining(NOT_FORMED) },
     expect.stringContaining('not in effect'),
   )
-  expect([node.warnings(), state.settings.size]).toEqual([[expect.stringContaining('gate "rules"')], 0])
+  expect([node.warnings(), state.settings.size]).toEqual([[expect.stringContaining(NOT_FORMED)], 0])
   store(JSON.stringify(listOf([dropRule('b'), dropRule('a', 'api')])))
   apply(GATE)
   await node.applied(60_000)
@@ -224,23 +224,6 @@ test('a file waits for the gate with a warning, and its rule hides an API rule o
     { rule: { name: 'b' }, source: 'api', broken: null },
     { rule: { name: 'a' }, source: 'api', broken: expect.stringContaining('configuration file') },
   ])
-})
-
-test('a newer function waits for its gate, in a file and in a restore', async () => {
-  const { apply, start, names, state } = cluster()
-  state.gates.delete('rule-functions')
-  const node = await start('n1', ['old'])
-  const rules = [{ name: 'new', filter: '#', set: { payload: 'text.fromHex()' } }]
-  node.apply({ rules } as unknown as Config)
-  await node.applied(20)
-  expect([names(), node.warnings()]).toEqual([['old'], [expect.stringMatching(/fromHex.*"rule-functions"/)]])
-  apply({ type: 'gate', gate: 'rule-functions' })
-  await node.applied(60_000)
-  expect([names(), node.warnings()]).toEqual([['new'], []])
-  const gates = [[dropRule('a')], rules].map((list) =>
-    rulesFeature.backup.requiredGates!([{ type: 'rules', value: encodeList(listOf(list)) }] as never),
-  )
-  expect(gates).toEqual([['rules'], ['rules', 'rule-functions']])
 })
 
 test('rules that the cluster refuses name the cause, and are stored once there is room', async () => {

@@ -4,6 +4,8 @@ import type { ApiRequest } from '../../../../src/api/index.ts'
 import { Validation } from '../../../../src/api/validation.ts'
 import { silentLogger } from '../../../../src/base/logging.ts'
 import type { Clock } from '../../../../src/base/time/clock.ts'
+import { BASELINE_GATES } from '../../../../src/cluster/baseline-gates.ts'
+import { ALL_GATES } from '../../../../src/cluster/feature-gates.ts'
 import type { TenantId } from '../../../../src/domain/ids.ts'
 import { formatSettings } from '../../../../src/features/tenant/cli/settings.ts'
 import { settingsRoutes } from '../../../../src/features/tenant/routes.ts'
@@ -19,12 +21,18 @@ const acme = 'acme' as TenantId
 type Caller = ApiRequest['caller']
 const owner: Caller = { name: 'owner', role: 'admin', tenant: null }
 
+function formed(): LocalMeta {
+  const meta = new LocalMeta().found('n1')
+  meta.one({ type: 'register', host: host('n1'), incarnation: 2, features: [...BASELINE_GATES] })
+  return meta
+}
+
 /**
  * One node with the settings routes. `before` runs once, between the read and the write of a change.
  * @param late whether the node's local copy of the meta range is still empty
  */
 function world({ before = () => {}, late = false }: { before?: (meta: LocalMeta) => void; late?: boolean } = {}) {
-  const meta = new LocalMeta().found('n1')
+  const meta = formed()
   const configured = { default: { topicAliasMax: 5 }, acme: { receiveMaximum: 20, maximumQos: 1 } } as const
   const settings = new SettingsSource({ configured, plugin: null, logger: silentLogger })
   followRecords(meta.observer, settings, silentLogger)
@@ -37,7 +45,7 @@ function world({ before = () => {}, late = false }: { before?: (meta: LocalMeta)
     },
     query: async (_key: Uint8Array, query: MetaQuery) => meta.query(query),
   } as unknown as MetaRanges
-  const { observer } = late ? new LocalMeta().found('n1') : meta
+  const { observer } = late ? formed() : meta
   const limits = { packetBytesMax: 2 ** 20 }
   const impatient = {
     after: (_ms: number, due: () => void) => {
@@ -195,19 +203,23 @@ describe('settings over HTTP', () => {
 
 test.each(['/tenants/acme/settings', '/settings'])('%s stores a setting only once its gate is open', async (path) => {
   const { meta, settings, set } = world()
-  const change = { settings: { maximumQos: 0, presence: true } }
-  await expect(set(change, path)).rejects.toThrow(/Cannot set "presence" yet: the feature gate "presence" opens/)
+  const change = { settings: { maximumQos: 0, queueBytesMax: 0 } }
+  await expect(set(change, path)).rejects.toThrow(
+    /Cannot set "queueBytesMax" yet: the feature gate "unlimited-queues" opens/,
+  )
   expect(meta.observer.state.settings.size).toBe(0)
-  meta.one({ type: 'register', host: host('n1'), incarnation: 2, features: ['presence'] })
+  meta.one({ type: 'register', host: host('n1'), incarnation: 3, features: [...ALL_GATES] })
   await set(change, path)
-  expect(settings.of(acme).presence).toBe(true)
+  expect(settings.layers(path === '/settings' ? null : acme)[path === '/settings' ? 'set-for-all' : 'set']).toEqual(
+    change.settings,
+  )
 })
 
 test('a setting that an earlier release stored before its gate opened can be removed', async () => {
   const { meta, set } = world()
-  const value = new TextEncoder().encode('{"presence":true}')
+  const value = new TextEncoder().encode('{"queueBytesMax":0}')
   meta.one({ type: 'set', changes: [{ section: 'tenants', name: 'acme', value, expected: null }] })
-  await set({ settings: { presence: null } })
+  await set({ settings: { queueBytesMax: null } })
   expect(meta.observer.state.settings.size).toBe(0)
 })
 

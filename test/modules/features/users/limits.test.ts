@@ -29,7 +29,6 @@ function setUp(publishesPerSecondMax: number) {
     roles: new RoleAdmin(records),
     settings,
     isDeclared: () => false,
-    storesCappedLimits: () => true,
   }
   const routes: readonly ApiRoute[] = userRoutes(services as never)
   const as =

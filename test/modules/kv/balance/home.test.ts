@@ -13,7 +13,7 @@ import {
 } from '../../../../src/kv/balance/index.ts'
 import { rulesFromTexts } from '../../../../src/kv/controller/rules.ts'
 import { seeds } from '../../../simulation/simulator/seeds.ts'
-import { Cluster, type ModelRange, votersOf } from './model.ts'
+import { Cluster, type ModelRange, spreadByCount, votersOf } from './model.ts'
 
 const SERVICES = ['cluster', 'dist', 'inbox', 'retain', 'delayed', 'stream'] as const
 const GIB = 2 ** 30
@@ -40,11 +40,12 @@ describe.each(ZONES)('with the zones "%s", all ranges get the same voters', (zon
 
   test.each([4, 5, 9, 32])('after an upgrade of %i nodes', (nodes) => {
     const world = new QuietWorld(nodes, zones)
-    world.rules.hasHome = false
+    // Releases up to 0.4.0 spread every range, and gave the meta range five voters.
+    world.set(['services.cluster.voters', '5'])
+    world.rules = spreadByCount(world.rules)
     world.settle()
     expect(world.votersOf('cluster')).toHaveLength(nodes < 5 ? 3 : 5)
-    expect(world.tolerance.cause).toBe('upgrade')
-    world.rules.hasHome = true
+    world.set()
     expect(world.tolerance.cause).toBe('moving')
     world.settle()
     world.expectTogether(3)

@@ -1,4 +1,11 @@
-import type { ClusterState, Proposal, RangeView, ReplicaChange, StoreView } from '../../../../src/kv/balance/index.ts'
+import type {
+  ClusterState,
+  Proposal,
+  RangeView,
+  ReplicaChange,
+  Rules,
+  StoreView,
+} from '../../../../src/kv/balance/index.ts'
 import { compareBytes } from '../../../../src/kv/engine/bytes.ts'
 import type { KeySpaceName, ReplicaDescriptor } from '../../../../src/kv/range/coprocessor.ts'
 
@@ -177,4 +184,14 @@ export class Cluster {
 
 export function votersOf(range: RangeView): string[] {
   return range.descriptor.replicas.filter(({ role }) => role === 'voter').map(({ store }) => store)
+}
+
+/** Returns rules under which every service is spread by the number of its ranges. A split key does that, even one that splits nothing. */
+export function spreadByCount(rules: Rules): Rules {
+  const services = { ...rules.services }
+  for (const service of ['dist', 'inbox', 'retain', 'delayed', 'stream']) {
+    const own = services[service]
+    services[service] = { ...own, preSplit: own?.preSplit?.length ? own.preSplit : [new Uint8Array(0)] }
+  }
+  return { ...rules, services }
 }

@@ -90,7 +90,7 @@ describe('rules as text', () => {
     ['coolDownMs', '1e3'],
     ['coolDownMs.x', '1'],
     ['constructor', '1'],
-    ['hasHome', '1'],
+    ['spreadsWithoutPressure', '1'],
     ['', ''],
   ]
   test.each(cases)('%s=%s is refused by name', (name, text) => {

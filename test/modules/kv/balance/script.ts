@@ -1,8 +1,6 @@
-import { ALL_GATES, type GateRelease, gatesOfRelease } from '../../../../src/cluster/feature-gates.ts'
 import {
   balance,
   balancingProgress,
-  besideOlderReleases,
   checkRules,
   decommissionPlan,
   explain,
@@ -13,7 +11,7 @@ import {
   splitTolerance,
 } from '../../../../src/kv/balance/index.ts'
 import { parseCommand } from '../../../support/golden.ts'
-import { Cluster, type ModelRange } from './model.ts'
+import { Cluster, type ModelRange, spreadByCount } from './model.ts'
 
 type Options = Record<string, string | number | true>
 
@@ -21,12 +19,7 @@ type Options = Record<string, string | number | true>
 export class ScriptedCluster {
   readonly #cluster = new Cluster()
   #rules: Rules = { ...RULES, services: {} }
-  #gates = ALL_GATES
   #last: Proposal[] = []
-
-  get #inForce(): Rules {
-    return besideOlderReleases(this.#rules, { isOpen: (gate) => this.#gates.includes(gate) })
-  }
 
   run(command: string): string[] {
     const { name, options } = parseCommand(command)
@@ -65,17 +58,14 @@ export class ScriptedCluster {
       case 'show':
         return [...this.#cluster.ranges.values()].sort(byId).map(show)
       case 'explain':
-        return explain(this.#cluster.clusterState(), this.#cluster.nowMs, this.#inForce, id)
-      case 'gates':
-        this.#gates = gatesOfRelease(id as GateRelease)
-        return []
+        return explain(this.#cluster.clusterState(), this.#cluster.nowMs, this.#rules, id)
       case 'spread-by-count':
-        this.#rules = { ...this.#rules, hasHome: false }
+        this.#rules = spreadByCount(this.#rules)
         return []
       case 'splits':
-        return [JSON.stringify(splitTolerance(this.#cluster.clusterState(), this.#inForce))]
+        return [JSON.stringify(splitTolerance(this.#cluster.clusterState(), this.#rules))]
       case 'progress':
-        return [JSON.stringify(balancingProgress(this.#cluster.clusterState(), this.#cluster.nowMs, this.#inForce))]
+        return [JSON.stringify(balancingProgress(this.#cluster.clusterState(), this.#cluster.nowMs, this.#rules))]
       case 'decommission-plan':
         return this.#decommission(id)
       default:
@@ -157,7 +147,7 @@ export class ScriptedCluster {
   }
 
   #plan(self: string | null): string[] {
-    this.#last = balance(this.#cluster.clusterState(self), this.#cluster.nowMs, this.#inForce)
+    this.#last = balance(this.#cluster.clusterState(self), this.#cluster.nowMs, this.#rules)
     return this.#last.length === 0 ? ['nothing to do'] : this.#last.map(formatProposal)
   }
 
@@ -180,7 +170,7 @@ export class ScriptedCluster {
   }
 
   #decommission(id: string): string[] {
-    const plan = decommissionPlan(this.#cluster.clusterState(), this.#cluster.nowMs, this.#inForce, id)
+    const plan = decommissionPlan(this.#cluster.clusterState(), this.#cluster.nowMs, this.#rules, id)
     const lines = [`${plan.replicas} replicas and ${plan.leaders} leaders left`]
     if (plan.done) lines.push('done')
     lines.push(...plan.refused.map((why) => `refused: ${why}`))

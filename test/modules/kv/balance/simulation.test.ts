@@ -3,7 +3,7 @@ import { type Random, seededRandom } from '../../../../src/base/time/clock.ts'
 import { balance, type ClusterState, type Proposal, RULES, type Rules } from '../../../../src/kv/balance/index.ts'
 import { areAdjacent, sameStores } from '../../../../src/kv/range/merge.ts'
 import { seeds } from '../../../simulation/simulator/seeds.ts'
-import { Cluster, type ModelRange, votersOf } from './model.ts'
+import { Cluster, type ModelRange, spreadByCount, votersOf } from './model.ts'
 
 const SERVICES = ['dist', 'inbox', 'retain'] as const
 /** The number of one-minute rounds within which balancing must finish. Dead stores are replaced after 15. */
@@ -50,7 +50,6 @@ class BalancedWorld {
     const voters = () => [1, 3, 3, 5][this.random.below(4)]!
     this.rules = {
       ...RULES,
-      hasHome: seed % 3 !== 0,
       copiesMax: 1 + this.random.below(8),
       proposalsMax: 4 + this.random.below(16),
       services: {
@@ -60,6 +59,7 @@ class BalancedWorld {
         cluster: { voters: 3, learnersOn: ['mqtt'], rangesMax: 1 },
       },
     }
+    if (seed % 3 === 0) this.rules = spreadByCount(this.rules)
     const count = 1 + this.random.below(8)
     for (let i = 0; i < count; i++) this.addStore()
     for (let i = 1 + this.random.below(14); i > 0; i--) this.addRange(`r${i}`)

@@ -340,7 +340,6 @@ describe('rocksdb', () => {
     const { open, write, files } = copyOf('rocksdb')
     for (const writes of [[{ type: 'put' as const, key: keyOf('stream', 1), value: Buffer.of(1) }], []]) {
       const engine = await open()
-      engine.useGates(() => true)
       await write(engine, batchOf('stream', writes))
       await engine.close()
     }

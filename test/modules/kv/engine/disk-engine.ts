@@ -29,7 +29,6 @@ export class OpeningEngine implements Engine {
     this.#opening =
       kind === 'lmdb' ? LmdbEngine.open({ path, ...options }) : RocksEngine.open({ path, tuning: SMALL, ...options })
     void this.#opening.then((engine) => {
-      engine.useGates(() => true)
       this.#engine = engine
     })
   }

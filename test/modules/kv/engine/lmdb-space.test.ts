@@ -26,10 +26,9 @@ function write(engine: Engine, writes: Write[]): Promise<void> {
   return engine.write({ writes: writes.map((each) => ({ family: 'stream', write: each })), sync: true })
 }
 
-/** Opens an engine with open gates, and a view of what its file really holds. */
+/** Opens an engine, and a view of what its file really holds. */
 async function open(path: string, options: Partial<LmdbOptions> = {}) {
   const engine = await LmdbEngine.open({ path, scrubDelayMs: 0, ...options })
-  engine.useGates((gate) => gate === 'background-deletion')
   const { environment, internal } = openEnvironment(join(path, 'lmdb'), { mapBytes: MIB, families: FAMILIES })
   let closing: Promise<void> | undefined
   const close = () => (closing ??= environment.close().then(() => engine.close()))
@@ -73,14 +72,6 @@ describe('a large deleteRange', { tags: 'long' }, () => {
     expect([engine.get('stream', keyOf(99_998)), rowsOf(engine)]).toEqual([undefined, expected])
     await settled()
     expect(rowsOf(engine)).toEqual(expected)
-  })
-
-  test('leaves nothing pending while the gate is closed, because an older release would show those keys', async () => {
-    const { engine, has } = await open(newDirectory(MEMORY))
-    engine.useGates(() => false)
-    await write(engine, puts(30_000, OLD))
-    await write(engine, [deleteRange(0, 30_000)])
-    expect([has(DELETIONS_KEY), rowsOf(engine)]).toEqual([false, []])
   })
 
   test('behaves as in the memory engine, among other writes', async () => {

@@ -13,18 +13,18 @@ import {
 } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { BinaryWriter } from '../../../../src/base/bytes/binary.ts'
 import type { Clock } from '../../../../src/base/time/clock.ts'
 import { FORMAT_KEY } from '../../../../src/kv/engine/disk/layout.ts'
 import type { Family, Write } from '../../../../src/kv/engine/engine.ts'
 import { closeDatabase, openDatabase } from '../../../../src/kv/engine/rocksdb/database.ts'
-import { dropFamilies } from '../../../../src/kv/engine/rocksdb/drop-families.ts'
 import { RocksEngine } from '../../../../src/kv/engine/rocksdb/engine.ts'
 import { INTERNAL_FAMILY, PENDING_KEY } from '../../../../src/kv/engine/rocksdb/layout.ts'
+import { appendEdits } from '../../../../src/kv/engine/rocksdb/linked-copy.ts'
 import { frameRecord } from '../../../../src/kv/engine/rocksdb/log-format.ts'
-import { Manifest } from '../../../../src/kv/engine/rocksdb/manifest.ts'
+import { Manifest, TAG } from '../../../../src/kv/engine/rocksdb/manifest.ts'
 import { loadBinding } from '../../../../src/kv/engine/rocksdb/platform.ts'
 import { openOptions } from '../../../../src/kv/engine/rocksdb/tuning.ts'
-import { isLazyKeySpace, LAZY_KEY_SPACE_NAMES } from '../../../../src/kv/key-spaces.ts'
 import { until } from '../../../support/wait.ts'
 import { MEMORY, newDirectory, SMALL } from './disk-engine.ts'
 
@@ -391,60 +391,13 @@ test('stats follow the files of each family', async () => {
   await engine.close()
 })
 
-describe('the column family of a key space', () => {
-  /** Opens the database with only the families that the releases without key spaces name. */
-  async function openAsOlderRelease(path: string): Promise<void> {
-    const binding = await loadBinding()
-    const options = openOptions(SMALL)
-    const columns = Object.fromEntries(Object.entries(options.columns).filter(([name]) => !isLazyKeySpace(name)))
-    const { database } = await openDatabase(binding, join(path, 'rocksdb'), { ...options, columns })
-    await closeDatabase(binding, database)
-  }
-
-  test('does not keep an older release from opening the database until it is used', async () => {
+test.each([3, 7, 9, 12])(
+  'RocksDB reads an appended edit that starts %i bytes before the end of a block',
+  async (left) => {
     const path = newDirectory()
-    for (const n of [1, 2]) {
-      const engine = await open(path)
-      await put(engine, n)
-      await engine.close()
-      await openAsOlderRelease(path)
-    }
-    const used = await open(path)
-    await used.write({
-      writes: [{ family: 'delayed', write: { type: 'put', key: key(3), value: key(4) } }],
-      sync: true,
-    })
-    await used.close()
-    await (await open(path)).close()
-    await expect(openAsOlderRelease(path)).rejects.toThrow(/Column families not opened: delayed/)
-    const engine = await open(path)
-    expect(count(engine, 'inbox')).toBe(2)
-    expect(Buffer.from(engine.get('delayed', key(3))!).toString()).toBe('00000004')
-    await engine.close()
-  })
-
-  test('is dropped only while the feature gates allow going back', async () => {
-    const path = newDirectory()
-    const run = async (isOpen?: (gate: string) => boolean) => {
-      const engine = await open(path)
-      if (isOpen !== undefined) engine.useGates(isOpen)
-      await engine.close()
-    }
-    await run((gate) => gate !== 'streams')
-    await openAsOlderRelease(path)
-    await run(() => true)
-    await expect(openAsOlderRelease(path)).rejects.toThrow(/Column families not opened/)
-    // An offline command does not know the gates.
-    await run()
-    await expect(openAsOlderRelease(path)).rejects.toThrow(/Column families not opened/)
-    await run(() => false)
-    await openAsOlderRelease(path)
-  })
-
-  test.each([3, 7, 9, 12])('is dropped by a record that starts %i bytes before the end of a block', async (left) => {
-    const path = newDirectory()
+    const directory = join(path, 'rocksdb')
     await withDatabase(path, () => {})
-    const manifest = new Manifest(join(path, 'rocksdb'))
+    const manifest = new Manifest(directory)
     await manifest.refresh()
     const { path: file, offset } = manifest.end()!
     // An edit with an unknown tag that readers may skip (8,292), and a value whose length takes three bytes.
@@ -452,10 +405,19 @@ describe('the column family of a key space', () => {
     const filler = Uint8Array.of(0xe4, 0x40, (length & 127) | 128, ((length >> 7) & 127) | 128, length >> 14)
     appendFileSync(file, frameRecord(Buffer.concat([filler, Buffer.alloc(length)]), offset))
     expect(statSync(file).size).toBe(32_768 - left)
-    await dropFamilies(join(path, 'rocksdb'), LAZY_KEY_SPACE_NAMES)
-    await expect(openAsOlderRelease(path)).resolves.toBeUndefined()
-  })
-})
+    const drop = new BinaryWriter(16)
+    for (const value of [TAG.family, manifest.idOf('stream')!, TAG.familyDrop]) drop.varint(value)
+    await appendEdits({ path: file, offset: 32_768 - left }, [drop.view()])
+
+    // RocksDB refuses a database with a family that the caller does not name.
+    const binding = await loadBinding()
+    const options = openOptions(SMALL)
+    const columns = Object.fromEntries(Object.entries(options.columns).filter(([name]) => name !== 'stream'))
+    const opened = await openDatabase(binding, directory, { ...options, columns })
+    expect(Object.keys(opened.columns)).not.toContain('stream')
+    await closeDatabase(binding, opened.database)
+  },
+)
 
 type Native = Awaited<ReturnType<typeof openDatabase>>
 

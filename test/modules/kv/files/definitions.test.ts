@@ -60,6 +60,15 @@ async function threeNodes(kind: Kind, closed: Gate[] = []) {
       nodes[name]!.reload(file)
       await cluster.run()
     },
+    /** Stops all nodes, and deletes the records of their files, which releases up to 0.5.0 did not store. */
+    async asEarlierRelease() {
+      for (const node of Object.values(nodes)) {
+        await node.stop()
+        node.stop = () => {}
+      }
+      for (const section of cluster.state.settings.keys())
+        if (section !== kind.section) cluster.state.settings.delete(section)
+    },
     async remove(name: string) {
       await nodes[name]!.stop()
       cluster.apply({ type: 'gone', gone: { host: name as NodeId, goneMs: 0 } })
@@ -129,9 +138,10 @@ describe.each(KINDS)('$section', (kind) => {
   })
 
   test('a file that differed before the upgrade is no edit', async () => {
-    const { cluster, reload, start, remove, stored } = await threeNodes(kind, ['stored-settings'])
+    const { asEarlierRelease, reload, start, remove, stored } = await threeNodes(kind)
     await reload('a', NEW)
-    cluster.apply({ type: 'gate', gate: 'stored-settings' })
+    await asEarlierRelease()
+    await start('a', NEW)
     for (const name of 'bc') await start(name, OLD)
     await remove('a')
     expect(stored()).toBe(2)
@@ -146,12 +156,13 @@ describe.each(KINDS)('$section', (kind) => {
     expect([stored() > 1, cluster.state.revision]).toEqual([true, revision])
   })
 
-  test('nothing is recorded before the gate opens, and the first start after the upgrade undoes nothing', async () => {
-    const { cluster, start, reload, stored } = await threeNodes(kind, ['stored-settings'])
+  test('the first start after the upgrade undoes nothing', async () => {
+    const { asEarlierRelease, start, reload, stored } = await threeNodes(kind)
     await reload('a', NEW)
+    await asEarlierRelease()
     await start('c', OLD)
-    expect([stored(), ...cluster.state.settings.keys()]).toEqual([2, kind.section])
-    cluster.apply({ type: 'gate', gate: 'stored-settings' })
+    expect(stored()).toBe(2)
+    await start('a', NEW)
     await start('b', OLD)
     expect(stored()).toBe(2)
     await start('a', OLD)
@@ -226,18 +237,6 @@ describe.each(KINDS.filter(({ limit }) => limit !== null))('limits of $section',
     expect(stored('limit')).toBe(low.limit)
     expect(status()).toContain('is 600000, from the file of a. The file differs on b, c')
   })
-
-  test('while the gates are held, a start waits for gossip, and changes a value only once', async () => {
-    const { cluster, start, stored } = await threeNodes(kind, ['stored-settings'])
-    cluster.apply({ type: 'setting', setting: { ...GATE_HOLD, value: Uint8Array.of(1), version: 1 } })
-    cluster.filesAgree = false
-    await start('a', { ...NEW, limit: 10 })
-    expect([stored(), stored('limit')]).toEqual([1, 1_000])
-    cluster.filesAgree = true
-    for (const listener of cluster.onFilesChanged) listener()
-    await cluster.run(5_000)
-    expect([stored(), stored('limit')]).toEqual([2, 10])
-  })
 })
 
 test("an option that is removed from a group returns to the tenant's setting", async () => {
@@ -277,18 +276,18 @@ describe("a group's options", () => {
     expect([recordIn(cluster).includes('deadLetterPause'), disputed()]).toEqual([false, []])
   })
 
-  test.each([
-    ['aside-jobs', { deadLetterPause: false }],
-    ['job-rules', { requireAcks: true }],
-  ] as const)('wait for the gate %s, and name it', async (gate, options) => {
-    const { cluster, nodes, reload, stored } = await threeNodes(kind, [gate])
-    cluster.apply({ type: 'setting', setting: { ...GATE_HOLD, value: Uint8Array.of(1), version: 1 } })
-    await reload('a', { ...NEW, options })
-    expect(nodes.a!.pending()).toMatchObject([{ problem: expect.stringContaining(`"${gate}"`) }])
-    cluster.apply({ type: 'gate', gate })
-    await cluster.run(30_000)
-    expect([stored(), nodes.a!.pending()]).toEqual([2, []])
-  })
+  test.each([['lifted-limits', { bytesMax: 0 }]] as const)(
+    'wait for the gate %s, and name it',
+    async (gate, options) => {
+      const { cluster, nodes, reload, stored } = await threeNodes(kind, [gate])
+      cluster.apply({ type: 'setting', setting: { ...GATE_HOLD, value: Uint8Array.of(1), version: 1 } })
+      await reload('a', { ...NEW, options })
+      expect(nodes.a!.pending()).toMatchObject([{ problem: expect.stringContaining(`"${gate}"`) }])
+      cluster.apply({ type: 'gate', gate })
+      await cluster.run(30_000)
+      expect([stored(), nodes.a!.pending()]).toEqual([2, []])
+    },
+  )
 
   test('that only one file has removed count as its own values', async () => {
     const { reload, sole, disputed } = await threeNodes(kind)

@@ -48,7 +48,7 @@ test('a leader does not wait for its own lease that has just expired', () => {
   only.confirmed(0)
   only.tick(0)
   const nowMs = only.untilMs + 1
-  expect([only.holds(nowMs), only.leasesOut(nowMs)]).toEqual([false, true])
+  expect(only.holds(nowMs)).toBe(false)
   only.hold(1, 'one', nowMs)
   expect(only.ready().released).toEqual([])
   only.applied(1, nowMs)
@@ -74,7 +74,6 @@ test('an acknowledgement waits until every holder has applied the mutation', () 
   expect(a.withheldAcks).toBe(1)
   c.applied(5, 13)
   expect(pass(all, 13)).toEqual(['five'])
-  expect(a.leasesOut(13)).toBe(true)
 })
 
 test('an acknowledgement waits for an unresponsive holder until its lease expires', () => {
@@ -115,7 +114,7 @@ test('abandons withheld acknowledgements after losing leadership, or when there 
   expect(a.ready()).toEqual({ messages: [], released: [], abandoned: ['one', 'two'] })
   a.hold(4, 'four', 0)
   expect(a.ready().abandoned).toEqual(['four'])
-  expect([a.leasesOut(0), a.nextMs(0)]).toEqual([false, Number.POSITIVE_INFINITY])
+  expect(a.nextMs(0)).toBe(Number.POSITIVE_INFINITY)
   const again = leaderOf('a', 0)
   again.hold(7, 'seven', 0)
   again.led(5_000)

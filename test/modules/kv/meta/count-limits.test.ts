@@ -1,9 +1,11 @@
 /** Every limit on a number of stored records holds when requests run at the same time. */
+
 import { describe, expect, test } from 'vitest'
 import { BanList } from '../../../../src/auth/bans/ban-list.ts'
 import { BAN_LIMITS, encodeBan } from '../../../../src/auth/bans/records.ts'
 import { silentLogger as log } from '../../../../src/base/logging.ts'
 import { systemClock as clock, systemRandom as random } from '../../../../src/base/time/clock.ts'
+import { BASELINE_GATES } from '../../../../src/cluster/baseline-gates.ts'
 import { NodeNames } from '../../../../src/cluster/node-names.ts'
 import type { ConnectorDefinition } from '../../../../src/connectors/contract.ts'
 import { CONNECTORS_MAX } from '../../../../src/connectors/definition.ts'
@@ -26,18 +28,23 @@ import { SettingsSource } from '../../../../src/tenant/index.ts'
 import { host, LocalMeta } from './harness.ts'
 
 const EMPTY = Buffer.from('{}')
+/** Filling the real limits of tenant settings would take too long. */
+const SCALED_LIMITS = { countMax: 50_000, bytesMax: 8 * 2 ** 20 }
 const range = (length: number) => Array.from({ length }, (_, i) => i)
 
 /** A meta range that applies a command only after every concurrent request has read the local copy. */
-function scene(gates: string[]) {
+function scene({ isScaled = true } = {}) {
   const stored = new LocalMeta().found()
-  stored.one({ type: 'register', host: host('n1'), incarnation: 1, features: ['users', 'connectors', ...gates] })
+  stored.one({ type: 'register', host: host('n1'), incarnation: 1, features: [...BASELINE_GATES] })
   const sent: MetaCommand[] = []
   const meta = {
     mutate: async (_key: Uint8Array, command: MetaCommand) => {
       sent.push(command)
       await new Promise(setImmediate)
-      return stored.one(command)
+      const isOfTenants = command.type === 'set' && command.limits?.[0]?.section === 'tenants'
+      return stored.one(
+        isOfTenants && isScaled ? { ...command, limits: [{ ...command.limits![0]!, ...SCALED_LIMITS }] } : command,
+      )
     },
     query: async (_key: Uint8Array, query: MetaQuery) => stored.query(query),
   } as unknown as MetaRanges
@@ -84,7 +91,7 @@ const KINDS: Record<string, (it: ReturnType<typeof scene>) => (name: string) => 
   bans({ records, fillTable }) {
     fillTable('bans', BAN_LIMITS.bansMax - 3)
     const list = new BanList(records, clock, { set: () => {}, delete: () => {}, entries: () => [] })
-    return (value) => new BanAdmin(records, list, clock).set({ tenant: 'acme', kind: 'client', value }, {})
+    return (value) => new BanAdmin(records, list, clock).set({ tenant: 'acme', kind: 'client', value }, {}, 'tenant')
   },
   connectors({ meta, local, fillSection }) {
     fillSection('connectors', CONNECTORS_MAX - 3)
@@ -111,25 +118,15 @@ const KINDS: Record<string, (it: ReturnType<typeof scene>) => (name: string) => 
 
 describe.each(Object.keys(KINDS))('%s', (kind) => {
   test('of six concurrent requests, exactly those succeed that fit', async () => {
-    const add = KINDS[kind]!(scene(['count-limits']))
+    const add = KINDS[kind]!(scene())
     const outcomes = await Promise.allSettled(range(6).map((i) => add(`new${i}`)))
     const codes = outcomes.flatMap((outcome) => (outcome.status === 'rejected' ? [outcome.reason.code] : []))
     expect(codes).toEqual(Array(3).fill('QUOTA_EXCEEDED'))
   })
-
-  test("while the gate is closed, the node's copy decides, and no command carries a limit", async () => {
-    const it = scene([])
-    const add = KINDS[kind]!(it)
-    for (const i of range(3)) await add(`new${i}`)
-    await expect(add('more')).rejects.toMatchObject({ code: 'QUOTA_EXCEEDED' })
-    // The first user also stores the role `default`.
-    const hasLimit = it.sent.map((command) => 'limits' in command || 'countMax' in command)
-    expect(hasLimit).toEqual(Array(kind.endsWith('users') ? 4 : 3).fill(false))
-  })
 })
 
 test('above a limit, a record can still be replaced or deleted', async () => {
-  const it = scene(['count-limits'])
+  const it = scene()
   it.fillSection('traffic', 5)
   const limits = [{ section: 'traffic', prefix: 'old', countMax: 2, refusal: 'Full' }]
   const set = (name: string, value: Uint8Array | null) =>
@@ -166,8 +163,8 @@ test('the bytes of commands with limits are frozen', () => {
   expect(decodeCommands(Buffer.from(hex, 'hex'))).toEqual(commands)
 })
 
-test('the gate tenant-lifecycle raises the limit of tenant settings', async () => {
-  const it = scene(['count-limits', 'stored-settings', 'tenant-lifecycle'])
+test('tenant settings are limited to 200,000 tenants and 128 MiB', async () => {
+  const it = scene({ isScaled: false })
   it.fillSection('tenants', 17, Buffer.alloc(2 ** 20))
   await settingsAdmin(it)('new')
   expect(it.sent).toMatchObject([{ limits: [{ countMax: 200_000, bytesMax: 128 * 2 ** 20 }] }])

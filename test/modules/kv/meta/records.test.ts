@@ -51,7 +51,7 @@ function scene(features = ['users']) {
   return { meta, store, sent, list }
 }
 
-test('while the gate is closed, nothing that an older release does not know is sent or applied', async () => {
+test('before the first node has registered, no record is sent or applied', async () => {
   const { meta, store, sent } = scene([])
   await expect(store.write([put('a', 'x')])).rejects.toMatchObject({ code: 'UNAVAILABLE' })
   await store.sync()

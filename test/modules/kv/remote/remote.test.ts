@@ -64,7 +64,6 @@ async function start(name: string, founders: readonly string[], electionTicks = 
   })
   const links = new StoreLinks(rpc.peers, common)
   const store = new Store({
-    isOpen: () => true,
     engine: new MemoryEngine(),
     storeId: name,
     send: links.send,

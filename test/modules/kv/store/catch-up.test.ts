@@ -24,7 +24,6 @@ test('a follower that catches up on slow entries of several ranges yields to the
     machine.restart()
     const [clock, defer] = [machine.clock(), machine.defer()]
     const store = new Store({
-      isOpen: () => true,
       engine: machine.disk('db'),
       clock: {
         now: () => clock.now(),

@@ -8,7 +8,7 @@ import { bytes, Toy, type ToyCommand, ToyObserver } from '../toy.ts'
 
 const STORES = ['s1', 's2', 's3'] as const
 
-function setup(options: { lossy?: boolean; isOpen?: () => boolean } = {}) {
+function setup(options: { lossy?: boolean } = {}) {
   const world = new World({ seed: 3, network: { lossPercent: 0, delayMsMin: 0.2, delayMsMax: 2 } })
   const cluster = new SimulatedCluster({
     world,
@@ -98,8 +98,8 @@ describe('a leader whose checksum differs', () => {
 })
 
 describe('an untrustworthy replica', () => {
-  test.each([true, false])('is halted and rebuilt if its checksum differs (gate open: %s)', async (isOpen) => {
-    const held = setup(isOpen ? {} : { isOpen: () => false })
+  test('is halted and rebuilt if its checksum differs', async () => {
+    const held = setup()
     const { world, cluster, append, read, stats, replicas, follower } = held
     await world.resolve(append('x'))
     const wrong = follower()

@@ -18,7 +18,6 @@ test.each([
   const clock = machine.clock()
   let busyMs = 0
   const store = new Store({
-    isOpen: () => true,
     engine: machine.disk('db'),
     clock: { now: () => clock.now(), after: (ms, callback) => clock.after(ms, callback), monotonic: () => busyMs },
     defer: machine.defer(),
@@ -59,7 +58,6 @@ test('the busy ranges of a lone node take turns, so that their entries do not ad
   const [clock, defer] = [machine.clock(), machine.defer()]
   const busyMs = { total: 0, turn: 0, longest: 0 }
   const store = new Store({
-    isOpen: () => true,
     engine: machine.disk('db'),
     clock: {
       now: () => clock.now(),

@@ -278,7 +278,6 @@ function fake(id: string, [start, end]: (string | undefined)[]) {
     replica: 1,
     leaderStore: 'n1',
     status: () => ({ commit: range.applied.index }),
-    keepAwake: () => {},
   }
   const confirm = (done: (leads: boolean) => void) => done(true)
   return { id, range, group, confirm }

@@ -20,7 +20,6 @@ function setup(holds = false) {
     const machine = world.process(name)
     machine.restart()
     const store = new Store({
-      isOpen: () => true,
       engine: machine.disk('db'),
       clock: machine.clock(),
       defer: machine.defer(),

@@ -204,16 +204,6 @@ describe('the periodic pass', () => {
     await it.world.runUntil(() => it.hasRecord('s4'))
     expect(await it.read()).toBe('x')
   })
-
-  test('only reads while the feature gate is closed', async () => {
-    const it = await setup({ isOpen: () => false })
-    await it.addLearner('s4')
-    await it.world.resolve(it.cluster.store(it.follower).verify(RANGE))
-    await it.world.run(70_000)
-    expect(await it.read()).toBe('x')
-    expect(it.members()!.map((name) => it.metric(name, 'passes_total'))).toEqual([1, 1, 1, 1])
-    expect(it.sent.filter(({ packet }) => packet.type.startsWith('scrub'))).toEqual([])
-  })
 })
 
 describe('a snapshot', () => {

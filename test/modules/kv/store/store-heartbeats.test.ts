@@ -7,7 +7,7 @@ import type { Packet, StoreHeartbeat, StoreHeartbeatResponse } from '../../../..
 import { World } from '../../../simulation/simulator/world.ts'
 
 /** A store `s<replica>` with one replica of the range "r", whose voters are 1 to 3 and whose leader is 1 in term 5. */
-function storeOf(world: World, replica: number, isOpen = true) {
+function storeOf(world: World, replica: number) {
   const sent: Packet[] = []
   const reads: ((result: { type: string }) => void)[] = []
   const group = {
@@ -28,7 +28,7 @@ function storeOf(world: World, replica: number, isOpen = true) {
   )
   const { clock, random } = world
   const registry = { replicas: () => replicas }
-  const heartbeats = new StoreHeartbeats({ clock, random, registry, outbox, runQueue, isOpen: () => isOpen })
+  const heartbeats = new StoreHeartbeats({ clock, random, registry, outbox, runQueue })
   const results: boolean[] = []
   /** Requests a confirmation, and returns the heartbeat that it causes. */
   const confirm = async () => {
@@ -113,11 +113,11 @@ test('many ranges are confirmed together only if each has a quorum', async () =>
   expect(leader).toMatchObject({ results: [true, false], reads: [] })
 })
 
-test('only Raft confirms while the gate is closed, in a joint configuration, and for a new leader', async () => {
+test('only Raft confirms in a joint configuration, and for a new leader', async () => {
   const world = new World({ seed: 1 })
-  const leaders = [storeOf(world, 1, false), storeOf(world, 1), storeOf(world, 1)] as const
-  leaders[1].group.config.outgoing = [1, 2, 4]
-  leaders[2].group.established = false
+  const leaders = [storeOf(world, 1), storeOf(world, 1)] as const
+  leaders[0].group.config.outgoing = [1, 2, 4]
+  leaders[1].group.established = false
   for (const leader of leaders) {
     expect(await leader.confirm()).toBeUndefined()
     expect(leader.reads).toHaveLength(1)

@@ -25,7 +25,6 @@ function setup({
   const simulated = process.disk('db')
   const engine = options.engine ?? (disk === 'memory' ? new MemoryEngine() : simulated)
   const store = new Store({
-    isOpen: () => true,
     engine,
     clock: world.clock,
     random: world.random,
@@ -257,7 +256,6 @@ describe('store', () => {
     const world = new World({ seed: 1 })
     const disk = world.process('s1').disk('db')
     const store = new Store({
-      isOpen: () => true,
       engine: disk,
       clock: world.clock,
       random: world.random,
@@ -544,7 +542,7 @@ test('a closing store ends the watchers of its replicas, so that no timer of the
   const world = new World({ seed: 1 })
   const { clock, random, defer } = world
   const engine = new MemoryEngine()
-  const store = new Store({ isOpen: () => true, engine, clock, random, defer, storeId: 's1', log: silentLogger })
+  const store = new Store({ engine, clock, random, defer, storeId: 's1', log: silentLogger })
   const watched = new Set<string>()
   store.serve(new Toy(), new ToyObserver(), {
     initialSplits: [bytes('kh')],

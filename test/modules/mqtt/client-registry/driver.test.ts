@@ -128,15 +128,15 @@ test('a CONNECT on any node closes the previous connection, over real links', as
   expect(nodes.map((node) => figure(node, 'owned'))).toEqual([0, 0, 0])
 })
 
-test('workers hand their client ids to the main process when the gate opens, and own them again without it', async () => {
-  let isOpen = false
-  const { world, nodes, see } = cluster(1, (member) => member === 'n1' || !isOpen)
+test('workers hand their client ids to the main process when it becomes the only owner, and own them again without it', async () => {
+  let isMainOnly = false
+  const { world, nodes, see } = cluster(1, (member) => member === 'n1' || !isMainOnly)
   const [, second, third] = nodes as [FakeNode, FakeNode, FakeNode]
   const owned = () => nodes.map((node) => figure(node, 'owned'))
   const connections = Array.from({ length: 30 }, (_, i) => new FakeConnection(second, `c${i}`))
   await world.run(500)
   expect(Math.min(...owned())).toBeGreaterThan(0)
-  isOpen = true
+  isMainOnly = true
   await world.run(500)
   expect(owned()).toEqual([30, 0, 0])
   const takeOver = async (index: number) => {

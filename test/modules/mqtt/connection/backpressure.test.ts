@@ -79,7 +79,16 @@ const CASES: Record<BackpressureReason, Case> = {
   },
   broadcast: { count: 3, sessions: 3, sessionsMax: 2, cause: stallStorage },
   'storage-quota': { count: 3, bytes: 60_000, settings: { persistentSessionBytesMax: 1 << 20 }, cause: stallStorage },
-  'heavy-publish': { count: 1_030, sessions: 12, cause: stallStorage },
+  'heavy-publish': {
+    count: 1_030,
+    sessions: 12,
+    // The first outcome ends the wait of a new burst.
+    async cause(broker, publisher) {
+      publisher.send(publisher.publishOf('t', Buffer.alloc(1), { qos: 1 }))
+      await publisher.expect('puback')
+      return stallStorage(broker)
+    },
+  },
   // Two other clients' incomplete packets use up the memory, and a third has the turn.
   memory: {
     count: 2,
@@ -98,13 +107,7 @@ const CASES: Record<BackpressureReason, Case> = {
   },
   'tenant-writes': { count: 20, router: { pendingBytesMax: 8 * 1024 }, cause: stallStorage },
   'client-writes': { count: 12, bytes: 100 * 1024, settings: { durability: 'none' }, cause: stallStorage },
-  burst: {
-    count: 40,
-    cause(broker) {
-      Object.assign(broker.inbox, { acceptsQueueUpkeep: true })
-      return stallStorage(broker)
-    },
-  },
+  burst: { count: 40, cause: stallStorage },
   'in-flight': { count: 20, options: { inFlight3Max: 8 }, cause: stallStorage },
 }
 

@@ -71,9 +71,6 @@ export class Gate {
 
 /** An in-memory inbox service with sessions but no queues. Its responses can be delayed or made to fail. */
 export class FakeInbox implements Inbox {
-  acceptsQueueLimits = true
-  acceptsSubscriptionSettings = true
-  acceptsTransientMembers = true
   readonly declared = { of: () => undefined, filterOf: () => undefined }
   readonly fullQueues = {
     watches: () => false,
@@ -88,7 +85,6 @@ export class FakeInbox implements Inbox {
   awaitQos0Turn(_owner: SessionHandle, done: (earlierUpTo: number) => void): void {
     done(0)
   }
-  recordsPresence = true
   get connectors(): never {
     throw new Error('The fake inbox has no connector queues')
   }

@@ -18,10 +18,7 @@ export class FakeStreams {
   readonly open = new Set<ReaderOptions>()
   locateError: Error | null = null
   readonly catalog = {
-    isEnabled: true,
-    allowsPrefix: true,
-    find: async (_tenant: string, name: string) =>
-      name === 't' && this.catalog.isEnabled ? ({ name } as Stream) : null,
+    find: async (_tenant: string, name: string) => (name === 't' ? ({ name } as Stream) : null),
   }
   readonly readers = {
     locate: async (_stream: Stream, start: StreamStart): Promise<StreamPosition> => {

@@ -102,7 +102,6 @@ export class Harness {
     this.quotas = new Quotas({ clock, settings: this.settings, events: bus, ...(throttle && { throttle }) })
     const defer = (callback: () => void) => void setImmediate(callback)
     const store = new Store({
-      isOpen: () => true,
       engine: new MemoryEngine(),
       clock,
       random: seededRandom(1),

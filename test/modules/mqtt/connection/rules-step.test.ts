@@ -27,7 +27,6 @@ async function start(rule: object, options: HarnessOptions = {}, isBuiltIn = fal
     clock: systemClock,
     random: systemRandom,
     step: (...args) => values.step(...args, Infinity),
-    epoch: () => '',
   })
   const rules = new RulesStep(
     () => ({ set, listed: [], version: '1', failed() {}, warned() {} }),

@@ -305,15 +305,6 @@ describe('the option ;prefix', () => {
     await leave(client)
     expect(stored().get('$stream/t;prefix/#')!.position!.offsets).toEqual([2])
   })
-
-  test('is refused by name while a node cannot resume it', async () => {
-    const { harness, streams } = await start()
-    streams.catalog.allowsPrefix = false
-    const client = await harness.connect()
-    subscribe(client, [`${ALL};prefix/#`, ALL])
-    const reasonString = expect.stringContaining('feature gate "stream-prefix"')
-    expect(await client.expect('suback')).toMatchObject({ reasonCodes: [0x83, 1], properties: { reasonString } })
-  })
 })
 
 describe('a persistent session', () => {
@@ -497,16 +488,15 @@ describe('refusals', () => {
     expect(await client.subscribe(`$stream/t/${filter}`)).toBeLessThan(0x80)
   })
 
-  test('a closed gate is named, unless the client wants no problem information', async () => {
-    const { harness, streams } = await start()
-    streams.catalog.isEnabled = false
+  test('the cause of a refusal is named, unless the client wants no problem information', async () => {
+    const { harness } = await start()
     const subackOf = async (properties: Connect['properties']) => {
       const client = await harness.connect({ properties })
-      subscribe(client, [ALL])
+      subscribe(client, ['$stream/absent'])
       return client.expect('suback')
     }
-    const reasonString = expect.stringContaining('feature gate "streams"')
-    expect(await subackOf({})).toMatchObject({ reasonCodes: [0x83], properties: { reasonString } })
+    const reasonString = 'Stream "absent" does not exist'
+    expect(await subackOf({})).toMatchObject({ reasonCodes: [0x8f], properties: { reasonString } })
     expect((await subackOf({ requestProblemInformation: false })).properties).toEqual({})
   })
 

@@ -142,30 +142,6 @@ test('a node whose members have left is skipped', () => {
   expect([left.delivered, a.metricValues().asks, a.drops]).toEqual([[], 0, []])
 })
 
-/** Three nodes before the gate that lets a group's queue serve its clean members too. */
-function threeBeforeGate() {
-  const cluster = three()
-  for (const { inbox } of cluster.nodes.all) inbox.acceptsTransientMembers = false
-  return cluster
-}
-
-test('with the gate closed, the group inbox takes QoS 1 and 2 that no local member has capacity for, and QoS 0 goes by credit', () => {
-  const { nodes, a, b } = threeBeforeGate()
-  const there = b.join('g', 't/1', 'b')
-  const key = { group: 'g', ordered: false } as const
-  const inbox = { kind: 'inbox', inbox: 'g-inbox' as never, incarnation: 4 } as const
-  a.dist.changeWith(
-    { op: 'add', tenant: TENANT, filter: 't/1', incarnation: 4, receiver: { kind: 'group', ...key, member: inbox } },
-    () => {},
-  )
-  a.publish('t/1', 'x', { qos: 1 })
-  expect(a.inbox.inserted).toHaveLength(1)
-  for (let i = 0; i < 50; i++) a.publish('t/1', 'x', { qos: 0 })
-  nodes.run(100)
-  expect(there.plain().length + there.delivered.length + a.inbox.inserted.length).toBe(51)
-  expect(there.plain().length + there.delivered.length).toBeGreaterThan(10)
-})
-
 test('an ordered group gives one publisher to one member, whichever node it publishes from, in order', () => {
   const { nodes } = three()
   const members = nodes.all.flatMap((node) => [
@@ -193,23 +169,6 @@ test('an ordered group gives one publisher to one member, whichever node it publ
   }
   expect(total).toBe(300)
   expect(new Set(memberOf.values()).size).toBeGreaterThan(3)
-})
-
-test('with the gate closed, an ordered group also assigns publishers to persistent members, identically on every node', () => {
-  const { nodes, a, b } = threeBeforeGate()
-  const here = a.join('g', 't/1', 'a', true)
-  const member = { kind: 'inbox', inbox: 'g-inbox' as never, incarnation: 4 } as const
-  const receiver = { kind: 'group', group: 'g', ordered: true, member } as const
-  a.dist.changeWith({ op: 'add', tenant: TENANT, filter: 't/1', incarnation: 4, receiver }, () => {})
-  const publishers = Array.from({ length: 30 }, (_, i) => `p${i}`)
-  const taken = [a, b].map((node) => {
-    for (const publisher of publishers) node.publish('t/1', publisher, { qos: 1, publisher })
-    nodes.run(100)
-    return here.delivered.splice(0).toSorted()
-  })
-  expect(taken[0]).toEqual(taken[1])
-  expect(taken[0]!.length).toBeGreaterThan(5)
-  expect(taken[0]!.length + a.inbox.inserted.length).toBe(publishers.length)
 })
 
 test('an ordered group uses another node if its last local member has left but the route remains', () => {

@@ -17,7 +17,7 @@ import { type Broker, type BrokerEvent, startBroker } from '../../../../src/inde
 import { repeatIfAllowed } from '../../../support/repeat.ts'
 import { ALLOW_ALL } from '../../../support/roles.ts'
 import { until } from '../../../support/wait.ts'
-import { bytesOf, FORMAT, recordsOf } from '../../features/backup/sample.ts'
+import { bytesOf, recordsOf } from '../../features/backup/sample.ts'
 import { Authority } from '../listener/harness.ts'
 
 const JWT_SECRET = 'a secret of at least thirty-two bytes'
@@ -476,7 +476,7 @@ describe('networks', () => {
     await local.publishAsync('a', 'x', { qos: 1 })
   })
 
-  test('a backup has the limit in tables that an older release refuses, and a restore needs its gate', async () => {
+  test('a backup has the limit in tables of their own, and a restore keeps it', async () => {
     await addUser('saved', { limits: { networks: 'unix' } }, 'backed')
     const download = await fetch(`${broker.addresses.api}/api/v1/backup`)
     const bytes = Buffer.from(await download.arrayBuffer())
@@ -487,9 +487,6 @@ describe('networks', () => {
       'network-limited-users',
       'users',
     ])
-    const gatesOf = (name: string) => FORMAT.stages.flatMap((stage) => stage.requiredGates?.(named(name)) ?? [])
-    expect(gatesOf('alice')).toEqual([])
-    expect(gatesOf('site')).toContain('user-networks')
 
     await api('DELETE', '/tenants/backed/users/saved')
     const file = join(authority.directory, 'backup')

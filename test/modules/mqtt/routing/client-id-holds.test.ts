@@ -29,7 +29,6 @@ async function pass(ms: number): Promise<void> {
 
 /** Processes whose messages take 1 ms. */
 class Network {
-  isOpen = true
   bytes = 0
   /** Requests to these processes are lost. */
   readonly cut = new Set<string>()
@@ -60,7 +59,7 @@ class Network {
       listener([...this.#watchers.keys()])
       return () => {}
     }
-    const cluster = { peers, incarnation: ++this.#incarnation, isOpen: () => this.isOpen, watchPublishers }
+    const cluster = { peers, incarnation: ++this.#incarnation, watchPublishers }
     const clientIdHolds = new ClientIdHolds(clock, cluster, (_, clientId, awaited) => {
       awaiters.set(clientId, awaited)
       held.push(clientId)
@@ -160,15 +159,12 @@ test('two holds of one client id leave no gap', async () => {
   expect(b.log).toEqual(['+x', '+x', '-x'])
 })
 
-test('nothing is announced while the gate is closed, or beyond the limit', async () => {
+test('nothing is announced beyond the limit', async () => {
   await expect(
     new ClientIdHolds(clock, undefined, () => () => {}).announce(TENANT, 'x', NEVER, () => {}),
   ).resolves.toBeUndefined()
   const network = new Network()
   const { clientIdHolds } = network.start('a')
-  network.isOpen = false
-  expect(clientIdHolds.announce(TENANT, 'x', NEVER, () => {})).toBeNull()
-  network.isOpen = true
   await Promise.all(Array.from({ length: HOLDS_MAX - 1 }, () => clientIdHolds.announce(TENANT, 'x', NEVER, () => {})))
   await expect(clientIdHolds.announce(TENANT, 'x', NEVER, () => {})).resolves.toBeUndefined()
   expect(clientIdHolds.announce(TENANT, 'x', NEVER, () => {})).toBeNull()

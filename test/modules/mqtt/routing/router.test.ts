@@ -328,7 +328,6 @@ describe('a numbered message', () => {
 
   test('reaches a plugin once', async () => {
     const parts = setup()
-    Object.assign(parts.inbox, { filtersRepeats: true })
     for (const repeated of [true, false, true])
       publish(parts, entryOf({ plugins }), messageOf({ qos: 2 }), { ...dedup, repeated })
     await settle()
@@ -337,7 +336,6 @@ describe('a numbered message', () => {
 
   test('is passed again to a plugin that has failed, and so is not acknowledged', async () => {
     const parts = setup()
-    Object.assign(parts.inbox, { filtersRepeats: true })
     parts.failPlugin()
     for (const repeated of [false, true]) {
       const reported = publish(parts, entryOf({ plugins }), messageOf({ qos: 2 }), { ...dedup, repeated })
@@ -348,48 +346,12 @@ describe('a numbered message', () => {
 
   test('is remembered, while an ordinary one is not', () => {
     const parts = setup()
-    Object.assign(parts.inbox, { filtersRepeats: true })
     parts.table.subscribe(TENANT, 'x', new FakeSubscriber('s'), OPTIONS, () => {})
     const entry = entryOf({ nodes: [{ node: 'n1', filters: ['x'] }], plugins })
     for (const qos of [0, 1] as const) publish(parts, entry, messageOf({ qos }))
     expect(parts.table.repeats.bytes).toBe(0)
     publish(parts, entry, messageOf({ qos: 2 }), dedup)
     expect(parts.table.repeats.bytes).toBeGreaterThan(0)
-  })
-})
-
-describe('before the gate `repeat-filter`, a QoS 2 publish that may have been routed before', () => {
-  test('goes only to inboxes, which can deduplicate it', async () => {
-    const parts = setup()
-    const [subscriber, member] = [new FakeSubscriber('s'), new FakeSubscriber('m')]
-    parts.table.subscribe(TENANT, 'x', subscriber, OPTIONS, () => {})
-    parts.table.join({ tenant: TENANT, group: 'g', filter: 'x', ordered: false }, member, OPTIONS, () => {})
-    const entry = entryOf({
-      nodes: [{ node: 'n1', filters: ['x'] }],
-      inboxes: [inboxOf('i')],
-      groups: [{ group: 'g', filter: 'x', ordered: false, members: [{ kind: 'node', node: 'n1', count: 1 }] }],
-      plugins: [{ broker: 'b', receiver: 'r', filter: 'x', incarnation: 1 }],
-    })
-    const dedup = { publisher: 'p' as InboxId, number: 5, floor: 2, repeated: true }
-    const reported = publish(parts, entry, messageOf({ qos: 2 }), dedup)
-    await settle()
-    expect(reported).toEqual(['ok 2'])
-    expect(parts.inbox.inserted).toMatchObject([{ dedup: { publisher: 'p', number: 5 } }])
-    expect([subscriber.delivered, member.delivered, parts.delivered]).toEqual([[], [], []])
-    publish(parts, entry, messageOf({ qos: 2 }), { ...dedup, repeated: false })
-    await settle()
-    expect([subscriber.delivered, member.delivered, parts.delivered]).toEqual([['hello q2 []'], ['hello q2 []'], ['r']])
-  })
-
-  test('skips QoS 0 subscriptions, which bypass the queue', async () => {
-    const parts = setup()
-    const atQos0 = inboxOf('zero', { qos: 0 })
-    const entry = entryOf({ inboxes: [atQos0, inboxOf('i')] })
-    for (const repeated of [false, true]) {
-      publish(parts, entry, messageOf({ qos: 2 }), { publisher: 'p' as InboxId, number: 5, repeated })
-    }
-    await settle()
-    expect(parts.inbox.inserted.map(({ targets }) => targets.map(({ inbox }) => inbox))).toEqual([['zero', 'i'], ['i']])
   })
 })
 
@@ -405,19 +367,6 @@ describe('a shared group', () => {
     publish(parts, entryOf({ groups }), messageOf({ qos: 1 }))
     expect(subscriber.delivered).toEqual([])
     expect(parts.inbox.inserted).toMatchObject([{ targets: [{ inbox: 'g-inbox', incarnation: 9, qos: 1 }] }])
-  })
-
-  test('with the gate closed, gives a message to a clean member with capacity, or else to its inbox', () => {
-    const parts = setup()
-    parts.inbox.acceptsTransientMembers = false
-    const subscriber = new FakeSubscriber('s')
-    parts.table.join({ tenant: TENANT, group: 'g', filter: 'x', ordered: false }, subscriber, OPTIONS, () => {})
-    expect(publish(parts, entryOf({ groups }), messageOf({ qos: 1 }))).toEqual(['ok 1'])
-    expect([subscriber.delivered, parts.inbox.inserted.length]).toEqual([['hello q1 []'], 0])
-    subscriber.capacity = 0
-    publish(parts, entryOf({ groups }), messageOf({ qos: 1, payload: 'two' }))
-    expect(subscriber.delivered).toHaveLength(1)
-    expect(parts.inbox.inserted[0]!.targets).toMatchObject([{ inbox: 'g-inbox', incarnation: 9, qos: 1 }])
   })
 
   test('without an inbox gives the message to a member even without capacity', () => {

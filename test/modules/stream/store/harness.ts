@@ -70,7 +70,6 @@ export class StoreHarness {
     }
     this.ranges = ranges as StreamRanges
     this.store = new StreamStoreClient(this.ranges, EXISTING_KEY_SPACE, new StreamObserver(), () => new Set())
-    this.store.countsMarks = () => true
   }
 
   append(message: Message, dedup: AppendCommand['dedup'] = null, partition = 0, stream = STREAM) {

@@ -17,8 +17,12 @@ const name = partitionName(STREAM, 0)
 
 async function setUp(more: Partial<Stream>, countsMarks = true) {
   const it = new StoreHarness()
-  it.store.countsMarks = () => countsMarks
+  const { mutate } = it.ranges
+  // Late 0.2.0 created a head without counting its marks.
+  if (!countsMarks)
+    it.ranges.mutate = async (key, command) => (command.type === 'countMarks' ? (null as never) : mutate(key, command))
   await it.store.configure({ ...STREAM, ...more })
+  it.ranges.mutate = mutate
   const append = (publisher: string, number = 1) => {
     it.nowMs++
     return it.append({ ...messageOf('t'), publisher }, { publisher, number })

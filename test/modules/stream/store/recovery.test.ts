@@ -26,7 +26,6 @@ test.each(['record', 'split'])(
       makeObserver: () => new StreamObserver(),
     })
     const store = new StreamStoreClient(cluster.client(), EXISTING_KEY_SPACE, new StreamObserver(), () => new Set())
-    store.countsMarks = () => true
     const append = async (...topics: string[]) => {
       for (const topic of topics) {
         const entry = { message: messageOf(topic), dedup: null }

@@ -10,10 +10,21 @@
  * The gate `session-owners` needs no check. Its record only shows that the cluster is older than that gate.
  * The checks of `unlimited-queues` and `default-role` store what has changed with their defaults: see `default-lifting.ts`.
  */
+import type { BaselineGate } from '../../cluster/baseline-gates.ts'
 import type { Gate } from '../../cluster/feature-gates.ts'
 import type { MetaSettings } from '../../kv/controller/meta-settings.ts'
 import { GATE_CHECKS_SECTION, isKeptClosed, type MetaState, type SettingChange } from '../../kv/meta/index.ts'
-import { DEFAULT_PREFIXES, gateOfSetting, PREFIX_LEVELS, type PrefixSetting } from '../../tenant/index.ts'
+import { DEFAULT_PREFIXES, PREFIX_LEVELS, type PrefixSetting } from '../../tenant/index.ts'
+
+/** The gate with which each prefix got its meaning. */
+export const PREFIX_GATES = {
+  delayedPublish: 'delayed',
+  streamReplay: 'streams',
+  presence: 'presence',
+  sparkplugAware: 'rules',
+} as const satisfies Record<PrefixSetting, BaselineGate>
+
+type CheckedGate = Gate | BaselineGate
 
 const PENDING = 0
 const DONE = 1
@@ -21,7 +32,7 @@ const DONE = 1
 /** Returns the settings whose prefix is ordinary for all tenants. */
 export function ordinaryPrefixes(state: MetaState): PrefixSetting[] {
   return (Object.keys(PREFIX_LEVELS) as PrefixSetting[]).filter((name) => {
-    const gate = gateOfSetting(name)!
+    const gate = PREFIX_GATES[name]
     return isCheckPending(state, gate) || isKeptClosed(state, gate)
   })
 }
@@ -37,9 +48,9 @@ export function isOpening(state: MetaState, gate: string): boolean {
 }
 
 /** Returns the closed gates whose check is not yet recorded as pending. */
-export function unrecordedChecks(state: MetaState): Gate[] {
-  const gates: Gate[] = [
-    ...DEFAULT_PREFIXES.map((name) => gateOfSetting(name)!),
+export function unrecordedChecks(state: MetaState): CheckedGate[] {
+  const gates: CheckedGate[] = [
+    ...DEFAULT_PREFIXES.map((name) => PREFIX_GATES[name]),
     'session-owners',
     'unlimited-queues',
     'default-role',
@@ -58,7 +69,7 @@ export async function recordChecks(meta: MetaSettings): Promise<void> {
   }
 }
 
-export async function finishCheck(meta: MetaSettings, gate: Gate): Promise<void> {
+export async function finishCheck(meta: MetaSettings, gate: CheckedGate): Promise<void> {
   await meta.write('the check of gate', [changeOf(gate, DONE, null)])
 }
 
@@ -66,6 +77,6 @@ export function isCheckPending(state: MetaState, gate: string): boolean {
   return state.setting(GATE_CHECKS_SECTION, gate)?.value[0] === PENDING
 }
 
-function changeOf(gate: Gate, value: number, expected: number | null): SettingChange {
+function changeOf(gate: CheckedGate, value: number, expected: number | null): SettingChange {
   return { section: GATE_CHECKS_SECTION, name: gate, value: Uint8Array.of(value), expected }
 }

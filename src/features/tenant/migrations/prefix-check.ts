@@ -1,31 +1,31 @@
-import { BrokerError } from '../../base/errors.ts'
-import type { Logger } from '../../base/logging.ts'
-import { BackgroundTask } from '../../base/scheduling/background-task.ts'
-import { compareAndSet, RETRY } from '../../base/scheduling/compare-and-set.ts'
-import { RetriedTasks, type WantedTask } from '../../base/scheduling/retried-tasks.ts'
-import type { Clock } from '../../base/time/clock.ts'
-import type { DistService } from '../../dist/index.ts'
-import type { TenantId } from '../../domain/ids.ts'
-import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
-import { isKeptClosed } from '../../kv/meta/index.ts'
-import type { TenantSettings } from '../../plugin/index.ts'
-import type { RetainExporter } from '../../retain/index.ts'
+import { BrokerError } from '../../../base/errors.ts'
+import type { Logger } from '../../../base/logging.ts'
+import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
+import { compareAndSet, RETRY } from '../../../base/scheduling/compare-and-set.ts'
+import { RetriedTasks, type WantedTask } from '../../../base/scheduling/retried-tasks.ts'
+import type { Clock } from '../../../base/time/clock.ts'
+import type { DistService } from '../../../dist/index.ts'
+import type { TenantId } from '../../../domain/ids.ts'
+import { type MetaAccess, MetaSettings } from '../../../kv/controller/meta-settings.ts'
+import { isKeptClosed } from '../../../kv/meta/index.ts'
+import type { TenantSettings } from '../../../plugin/index.ts'
+import type { RetainExporter } from '../../../retain/index.ts'
 import {
   finishCheck,
   isOpening,
   ordinaryPrefixes,
+  PREFIX_GATES,
   recordChecks,
   unrecordedChecks,
-} from '../../runtime/settings/prefix-gates.ts'
-import { decodeSettings, encodeSettings, recordOf } from '../../runtime/settings/tenant-records.ts'
+} from '../../../runtime/migrations/gate-checks.ts'
+import { decodeSettings, encodeSettings, recordOf } from '../../../runtime/settings/tenant-records.ts'
 import {
   DEFAULT_PREFIXES,
   type DefaultPrefix,
-  gateOfSetting,
   PREFIX_LEVELS,
   SETTING_SOURCES,
   type SettingsSource,
-} from '../../tenant/index.ts'
+} from '../../../tenant/index.ts'
 
 export interface PrefixCheckParts extends MetaAccess {
   dist: Pick<DistService, 'tenantsUnder'>
@@ -78,7 +78,7 @@ export class PrefixCheck {
   settled(self: string, msMax: number): Promise<void> {
     const isSettled = () => {
       const { state } = this.#meta
-      return ordinaryPrefixes(state).every((name) => isKeptClosed(state, gateOfSetting(name)!, self))
+      return ordinaryPrefixes(state).every((name) => isKeptClosed(state, PREFIX_GATES[name], self))
     }
     return this.#meta.until(isSettled, msMax)
   }
@@ -88,7 +88,7 @@ export class PrefixCheck {
     const wanted = new Map<string, WantedTask>()
     if (unrecordedChecks(state).length > 0) wanted.set('record', { delayMs: 0, run: () => recordChecks(this.#meta) })
     for (const name of DEFAULT_PREFIXES) {
-      if (isOpening(state, gateOfSetting(name)!)) wanted.set(name, { delayMs: 0, run: () => this.#check(name) })
+      if (isOpening(state, PREFIX_GATES[name])) wanted.set(name, { delayMs: 0, run: () => this.#check(name) })
     }
     return wanted
   }
@@ -101,7 +101,7 @@ export class PrefixCheck {
 
   async #check(setting: DefaultPrefix): Promise<void> {
     const { dist, retain, settings, log } = this.#parts
-    const gate = gateOfSetting(setting)!
+    const gate = PREFIX_GATES[setting]
     const level = PREFIX_LEVELS[setting]
     const checked = new Set<TenantId>()
     // The prefix stays ordinary during the check, so more tenants may begin to use it. Search until none is new.

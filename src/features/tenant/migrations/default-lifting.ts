@@ -1,29 +1,29 @@
 /**
  * Replaces the former defaults that an earlier release stored, once, when the feature gate `unlimited-queues` opens.
  * When `default-role` opens, it stores the former access of that role.
- * A gate counts as opening until that is done: see `prefix-gates.ts`. Every step is safe to repeat.
+ * A gate counts as opening until that is done: see `gate-checks.ts`. Every step is safe to repeat.
  *
  * The limits of sessions' queues need no step, because the next message reviews them (`limit-review.ts`).
  */
 import { isDeepStrictEqual } from 'node:util'
-import { BACKEND_RULES } from '../../auth/builtin/first-user.ts'
-import { decodeRole, encodeRole } from '../../auth/builtin/records.ts'
-import { BrokerError } from '../../base/errors.ts'
-import type { Logger } from '../../base/logging.ts'
-import { BackgroundTask } from '../../base/scheduling/background-task.ts'
-import { RetriedTasks, type WantedTask } from '../../base/scheduling/retried-tasks.ts'
-import { type Clock, sleep } from '../../base/time/clock.ts'
-import type { Gate } from '../../cluster/feature-gates.ts'
-import type { TenantId } from '../../domain/ids.ts'
-import type { ExpiryLifter } from '../../inbox/index.ts'
-import type { RecordStore } from '../../kv/client/record-store.ts'
-import { type MetaAccess, MetaSettings } from '../../kv/controller/meta-settings.ts'
-import { isKeptClosed } from '../../kv/meta/index.ts'
-import type { RecordKey } from '../../kv/records/index.ts'
-import { finishCheck, isCheckPending, isOpening } from '../../runtime/settings/prefix-gates.ts'
-import { FORMER_BACKEND_LIMITS, FORMER_SESSION_EXPIRY_SECONDS } from '../../tenant/former-defaults.ts'
-import type { SettingsSource } from '../../tenant/index.ts'
-import { DEFAULT_ROLE_GATE, dependentTenants, storeFormerDefault } from '../users/default-role.ts'
+import { BACKEND_RULES } from '../../../auth/builtin/first-user.ts'
+import { decodeRole, encodeRole } from '../../../auth/builtin/records.ts'
+import { BrokerError } from '../../../base/errors.ts'
+import type { Logger } from '../../../base/logging.ts'
+import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
+import { RetriedTasks, type WantedTask } from '../../../base/scheduling/retried-tasks.ts'
+import { type Clock, sleep } from '../../../base/time/clock.ts'
+import type { Gate } from '../../../cluster/feature-gates.ts'
+import type { TenantId } from '../../../domain/ids.ts'
+import type { ExpiryLifter } from '../../../inbox/index.ts'
+import type { RecordStore } from '../../../kv/client/record-store.ts'
+import { type MetaAccess, MetaSettings } from '../../../kv/controller/meta-settings.ts'
+import { isKeptClosed } from '../../../kv/meta/index.ts'
+import type { RecordKey } from '../../../kv/records/index.ts'
+import { finishCheck, isCheckPending, isOpening } from '../../../runtime/migrations/gate-checks.ts'
+import { FORMER_BACKEND_LIMITS, FORMER_SESSION_EXPIRY_SECONDS } from '../../../tenant/former-defaults.ts'
+import type { SettingsSource } from '../../../tenant/index.ts'
+import { DEFAULT_ROLE_GATE, dependentTenants, storeFormerDefault } from '../../users/default-role.ts'
 import { explicitValue } from './prefix-check.ts'
 
 export interface DefaultLiftingParts extends MetaAccess {
