@@ -20,7 +20,7 @@ export interface Receiver {
   arrivals: { topic: string; sequence: number; dup: boolean }[]
 }
 
-const keyOf = ({ topic, sequence }: { topic: string; sequence: number }) => `${topic} #${sequence}`
+export const keyOf = ({ topic, sequence }: { topic: string; sequence: number }) => `${topic} #${sequence}`
 
 /** Returns the lost, duplicated, reordered and unexpected messages of a receiver that subscribed to all of them. */
 export function violations(published: readonly Published[], { name, ordered, qos = 2, arrivals }: Receiver): string[] {

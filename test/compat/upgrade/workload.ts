@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { until } from '../../support/wait.ts'
 import { Client, type ConnectOptions } from '../client.ts'
 import { Publisher, type PublisherState, Subscriber } from './clients.ts'
-import { type Published, type Receiver, violations } from './ledger.ts'
+import { keyOf, type Published, type Receiver, violations } from './ledger.ts'
 
 /** Acknowledgements that each publisher must get on each node, at each step of the upgrade. */
 const PROGRESS = 10
@@ -151,7 +151,7 @@ export class Workload {
   /** Leaves clients with wills on a node that is about to stop. */
   async beforeStop(node: number): Promise<void> {
     for (const clean of [true, false]) {
-      await this.#connectWithWill(node, `stopped-${this.#step}-${clean ? 'clean' : 'persistent'}`, 'acknowledged', {
+      await this.#connectWithWill(node, `stopped-${this.#step}-${node}-${clean ? 'clean' : 'persistent'}`, 'acknowledged', {
         clean,
       })
     }
@@ -166,7 +166,8 @@ export class Workload {
     for (const subscriber of this.#offline) subscriber.start()
     const judge = () => this.#receivers.flatMap((receiver) => violations(this.#published, receiver))
     // Judging blocks the subscribers, which run in this process, so it waits until enough messages have arrived.
-    const acknowledged = this.#published.filter(({ outcome }) => outcome === 'acknowledged').length
+    const accepted = this.#published.filter(({ outcome }) => outcome === 'acknowledged')
+    const acknowledged = new Set(accepted.map(keyOf)).size
     const isComplete = () =>
       this.#receivers.every(({ arrivals }) => arrivals.length >= acknowledged) &&
       !judge().some((line) => line.includes(': lost '))
