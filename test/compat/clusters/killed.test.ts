@@ -33,7 +33,8 @@ test.each(fewerInCi(RELEASES))(
         const workload = resumeClients(release, fleet)
         onTestFinished(() => workload.stop())
         await workload.progress(1)
-        expect(await workload.finish()).toEqual([])
+        const violations = await workload.finish()
+        expect(violations, violations.join('\n')).toEqual([])
         await scrub()
       },
       { set: ['store.scrubIntervalMs=1000'] },
