@@ -4,7 +4,8 @@
  */
 import { MASK, maskUrl } from '../base/text/redaction.ts'
 
-const URL_PARTS = /^([^:/]+:\/\/)([^/?#]*@)?([^/?#]*)([^?#]*)(.*)$/s
+/** In an HTTP or WebSocket URL, a backslash ends the host as a slash does, so it cannot be part of the user information. */
+const URL_PARTS = /^([^:/]+:\/\/)([^/\\?#]*@)?([^/?#]*)([^?#]*)(.*)$/s
 
 /** Masks the value of a `Name: value` line. */
 export function maskHeader(line: string): string {

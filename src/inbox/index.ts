@@ -197,5 +197,5 @@ export function createInbox(options: InboxOptions): Inbox & {
     },
   })
 }
-export { markedIn, PURGE_MARK_PATTERN, purgeMarkOf } from './backlog/purge-mark.ts'
+export { PURGE_MARK_PATTERN, purgeMarkOf } from './backlog/purge-mark.ts'
 export { owedRetainedOf, servingBoth } from './sessions/store/owed-retained.ts'

@@ -25,6 +25,7 @@ export { stampOf } from './stamp.ts'
 export {
   fixedTimeOf,
   PREFIX_OPTION,
+  parseCivilTime,
   parseStreamFilter,
   parseStreamOffset,
   parseStreamStart,

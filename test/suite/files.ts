@@ -358,6 +358,7 @@ export const LONG: readonly string[] = [
   'modules/api/fuzz',
   'modules/auth/listener-auth',
   'modules/cli/cli',
+  'modules/cli/confirmed-changes',
   'modules/command/default-ports',
   'modules/cli/init',
   'modules/cli/local-cluster',

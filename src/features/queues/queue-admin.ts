@@ -11,7 +11,6 @@ import {
   type Inbox,
   type InboxKey,
   isSessionName,
-  markedIn,
   partitionInbox,
   purgeMarkOf,
   type QueueClient,
@@ -132,12 +131,7 @@ export class QueueAdmin {
 
   /** @param mark keeps the messages that have arrived since this purge mark */
   async purge(name: QueueName, mark?: string): Promise<{ purged: number }> {
-    let purged = 0
-    for (const queue of await this.#partitions(name)) {
-      const marked = mark === undefined ? undefined : markedIn(mark, queue)
-      if (marked !== null) purged += await this.#parts.inbox.queues.discard(queue, null, marked?.appended)
-    }
-    return { purged }
+    return { purged: await this.#parts.inbox.queues.purge(await this.#partitions(name), mark) }
   }
 
   async #report(name: QueueName): Promise<WholeQueue | null> {

@@ -5,6 +5,7 @@ import { problemOfError } from '../../api/problems.ts'
 import type { Logger } from '../../base/logging.ts'
 import { endIfInvariant } from '../../base/net/fault-boundary.ts'
 import type { Clock } from '../../base/time/clock.ts'
+import type { NodeNames } from '../../cluster/node-names.ts'
 import type { FieldsCsv } from '../../stream/fields/csv.ts'
 import type { Gap } from '../../stream/fields/rows.ts'
 import type { FieldQuery } from './field-queries.ts'
@@ -20,8 +21,7 @@ const RESERVE_BYTES = 1_024
 export async function sendEvents(
   query: FieldQuery,
   sink: SinkOf<typeof FIELD_EVENTS>,
-  clock: Clock,
-  log: Logger,
+  { clock, log, names }: { clock: Clock; log: Logger; names: Pick<NodeNames, 'replaceIds'> },
   onRows?: (bytes: number) => void,
 ): Promise<void> {
   const send: (...event: Parameters<typeof sink.send>) => Promise<void> = async (event, data) => {
@@ -55,7 +55,7 @@ export async function sendEvents(
     const problem = problemOfError(error)
     if (problem === null) log.error({ err: error }, 'Query of stream fields failed with an unexpected error')
     const message = problem?.detail ?? "The query failed with an unexpected error: see the node's log"
-    sink.send('error', { code: problem?.code ?? 'INTERNAL', message })
+    sink.send('error', { code: problem?.code ?? 'INTERNAL', message: names.replaceIds(message) })
   } finally {
     query.close()
     sink.end()

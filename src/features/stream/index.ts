@@ -61,6 +61,7 @@ export const streamFeature = {
           fields: new FieldQueries(store, clock, context.scheduler),
           clock,
           log,
+          names,
           readers: new ReaderSearch({ nodes: rpc.client(STREAM_READERS_SERVICE), inbox, store, clock }),
         })
       },

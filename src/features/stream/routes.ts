@@ -5,6 +5,7 @@ import { choice, field, IF_VERSION, object, optional } from '../../api/schema.ts
 import { BrokerError } from '../../base/errors.ts'
 import type { Logger } from '../../base/logging.ts'
 import type { Clock } from '../../base/time/clock.ts'
+import type { NodeNames } from '../../cluster/node-names.ts'
 import type { TrafficMeter } from '../../mqtt/index.ts'
 import { PAGE_DEFAULT, PAGE_MAX } from '../../mqtt/paging.ts'
 import { FieldsCsv } from '../../stream/fields/csv.ts'
@@ -42,6 +43,7 @@ export interface StreamDependencies {
   readers: ReaderSearch
   clock: Clock
   log: Logger
+  names: Pick<NodeNames, 'replaceIds'>
   meter?: TrafficMeter
 }
 
@@ -144,7 +146,7 @@ export function streamRoutes(dependencies: StreamDependencies) {
   ]
 }
 
-function fieldRoutes({ meter, admin, fields, clock, log }: StreamDependencies) {
+function fieldRoutes({ meter, admin, fields, clock, log, names }: StreamDependencies) {
   return [
     streamRoute('GET /tenants/{tenant}/streams/{name}/fields', {
       role: 'publish',
@@ -154,7 +156,7 @@ function fieldRoutes({ meter, admin, fields, clock, log }: StreamDependencies) {
       result: FIELD_EVENTS,
       stream: async (request, sink) => {
         const query = await fields.open(await admin.find(request.params), request.query, request)
-        void sendEvents(query, sink, clock, log, (bytes) => meter?.sent(request.params.tenant, 0, bytes))
+        void sendEvents(query, sink, { clock, log, names }, (bytes) => meter?.sent(request.params.tenant, 0, bytes))
         return query.close
       },
     }),

@@ -9,6 +9,7 @@ import type { InboxRanges } from '../ranges.ts'
 import type { OpenGates } from '../store/older-releases.ts'
 import { groupInbox, inboxStart, pageBounds } from '../store/schema.ts'
 import { hasProblem, worstFirst } from './problems.ts'
+import { markedIn } from './purge-mark.ts'
 import {
   type BacklogResult,
   furthestBehind,
@@ -104,18 +105,31 @@ export class QueueClient {
   }
 
   /**
-   * Deletes the message with this sequence number, or all messages if it is null. Returns how many were deleted.
-   * @param upTo makes a purge keep the messages after this sequence number
+   * Deletes the messages of a queue's partitions, and returns how many.
+   * @param mark keeps the messages that have arrived since this purge mark
    */
-  async discard(
-    queue: InboxKey & { incarnation: number; appended?: number },
-    sequence: number | null,
-    upTo?: number,
-  ): Promise<number> {
+  async purge(partitions: readonly (InboxKey & QueueReport)[], mark?: string): Promise<number> {
+    const canBound = this.#gates.isOpen('bounded-purge')
+    const selected = partitions.flatMap((queue) => {
+      const marked = mark === undefined ? undefined : markedIn(mark, queue)
+      return marked === null ? [] : { queue, upTo: marked?.appended }
+    })
+    if (!canBound && selected.some(({ queue, upTo = queue.appended }) => upTo !== queue.appended)) {
+      const problem = 'Nothing was deleted, because more messages have arrived, and a purge cannot keep them yet'
+      throw gateClosed('bounded-purge', problem, 'CONFLICT')
+    }
+    let messages = 0
+    for (const { queue, upTo } of selected) messages += await this.discard(queue, null, canBound ? upTo : undefined)
+    return messages
+  }
+
+  /**
+   * Deletes the message with this sequence number, or all messages if it is null. Returns how many were deleted.
+   * @param upTo makes a purge keep the messages after this sequence number. It needs the gate `bounded-purge`.
+   */
+  async discard(queue: InboxKey & { incarnation: number }, sequence: number | null, upTo?: number): Promise<number> {
     const key = inboxStart(queue.tenant, queue.inbox)
-    const isBounded = upTo !== undefined && this.#gates.isOpen('bounded-purge')
-    if (!isBounded && upTo !== undefined && upTo !== queue.appended)
-      throw gateClosed('bounded-purge', 'More messages have arrived, and a purge cannot keep them yet', 'CONFLICT')
+    const isBounded = upTo !== undefined
     const reset = sequence === null && { extension: { resetsRestore: true, ...(isBounded && { purgeUpTo: upTo }) } }
     const command = { type: 'discard', key, incarnation: queue.incarnation, sequence, ...reset } as const
     let messages = 0

@@ -136,6 +136,7 @@ describe('secrets', () => {
     ['h/in/*/*', null],
     ['*@other/in/*?key=*&id=*', null],
     ['h.example/in?key=*', null],
+    ['other\\@h/in?key=*', null],
   ])('of a URL are kept on the same server: %s', (given, kept) => {
     const stored = { ...hook, url: 'http://u:p@h/in/T0000000000000000000001?key=k&id=7' }
     const update = () =>

@@ -6,6 +6,7 @@ import { EndedSessionLog } from '../../../src/events/index.ts'
 import { KEPT_MAX } from '../../../src/inbox/backlog/backlog-index.ts'
 import { QueueClient } from '../../../src/inbox/backlog/client.ts'
 import { EndedGroups } from '../../../src/inbox/backlog/ended-groups.ts'
+import { purgeMarkOf } from '../../../src/inbox/backlog/purge-mark.ts'
 import { STEP_ENTRIES_MAX } from '../../../src/inbox/backlog/store/discard.ts'
 import type { SessionFeed } from '../../../src/inbox/feed/session-feed.ts'
 import { declareCommand } from '../../../src/inbox/groups/declared-queues.ts'
@@ -178,10 +179,20 @@ describe('a session', () => {
   test('refuses a bounded purge before its gate opens, if more messages have arrived', async () => {
     const { world, put, offline } = setUp()
     const queues = new QueueClient(world.ranges, { isOpen: (gate) => gate !== 'bounded-purge' })
-    const queue = { ...(await offline('a')), appended: 3 }
-    await put(queue, 'abc')
-    await expect(queues.discard(queue, null, 2)).rejects.toThrow('More messages have arrived')
-    expect(await queues.discard(queue, null, 3)).toBe(3)
+    // Two sessions stand for the partitions of a group.
+    const owners = [await offline('a'), await offline('b')]
+    const read = () =>
+      Promise.all(
+        owners.map(async (owner, partition) => {
+          const report = (await queues.report(owner))!.partitions[0]!
+          return { ...owner, ...report, division: { partition } as never }
+        }),
+      )
+    for (const owner of owners) await put(owner, 'ab')
+    const mark = purgeMarkOf(await read())
+    await put(owners[1]!, 'c')
+    await expect(queues.purge(await read(), mark)).rejects.toThrow('Nothing was deleted, because more messages')
+    expect(await queues.purge(await read(), purgeMarkOf(await read()))).toBe(5)
   })
 
   test('is purged in steps while many messages are in flight, and of all others in one', async () => {

@@ -1,4 +1,5 @@
 import { isIP } from 'node:net'
+import { isLoopback } from '../../../base/net/loopback.ts'
 import type { Conversion, Subject } from '../conversion.ts'
 import { choiceOf, type Section, wordsOf } from './directives.ts'
 
@@ -29,7 +30,7 @@ export function bindingsOf(
   const own = [...interfaces].find(([each]) => each.toLowerCase() === name)?.[1]
   if (device !== undefined || own !== undefined) {
     if (host !== undefined && own?.includes(host)) return [{ host }]
-    const bindings = firstOf(own?.filter((address) => !LINK_LOCAL.test(address)) ?? [])
+    const bindings = firstOf(own?.filter((address) => !LINK_LOCAL.test(address) && isWithin(address, host)) ?? [])
     if (bindings.length > 0) {
       const text = `listens on ${bindings.map((each) => each.host).join(' and ')}`
       conversion.note('changed', device ?? subject, `${text}; edit the host if the interface gets another address`)
@@ -44,4 +45,9 @@ export function bindingsOf(
   if (hasIpv6) return [{ host: '::' }]
   conversion.note('changed', subject, 'listens on IPv4 only, because this machine has no IPv6; the host "::" adds it')
   return [{ host: '0.0.0.0' }]
+}
+
+/** An interface narrows the host of a listener. It adds neither an IP version nor, to a loopback host, other machines. */
+function isWithin(address: string, host = ''): boolean {
+  return (isIP(host) === 0 || isIP(host) === isIP(address)) && (!isLoopback(host) || isLoopback(address))
 }

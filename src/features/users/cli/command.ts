@@ -17,7 +17,7 @@ import { userWarnings } from '../../typing-warnings.ts'
 import { declareUsers, type Flags } from './declaration.ts'
 import { warnOfLoginObstacles } from './login-obstacles.ts'
 import { readsTenantFromUser, warnOfMissingRole } from './logins.ts'
-import { changedLimits, formatNext } from './options.ts'
+import { changedLimits, formatNext, writeWithLimits } from './options.ts'
 import { addPasswd } from './passwd.ts'
 import { addRoles } from './roles.ts'
 import { showSecret } from './show-secret.ts'
@@ -68,7 +68,7 @@ async function listUsers(flags: Flags<'list'>): Promise<number> {
 
 async function addUser(flags: Flags<'add'>, login: string): Promise<number> {
   const { tenant, name } = await nameOf(login, flags)
-  const limits = await changedLimits(flags.limits)
+  const limits = changedLimits(flags.limits)
   const secret = flags.generate ? generateSecret() : null
   const password = await passwordOf(flags, secret)
   const target = targetOf(flags)
@@ -127,9 +127,11 @@ async function showUser(flags: TenantFlags, login: string): Promise<number> {
 }
 
 async function setUser(flags: Flags<'set'>, login: string): Promise<number> {
-  const change = { ...accessOf(flags), ...(await changedLimits(flags.limits, () => readUser(flags, login))) }
-  if (Object.keys(change).length === 0) throw new CommandError(EXIT.usage, 'Give --role, --client-id or --limits')
-  return await changeUser(flags, login, change)
+  const access = accessOf(flags)
+  if (Object.keys(access).length === 0 && flags.limits === undefined)
+    throw new CommandError(EXIT.usage, 'Give --role, --client-id or --limits')
+  const read = () => readUser(flags, login)
+  return await writeWithLimits(flags.limits, read, (limits) => changeUser(flags, login, { ...access, ...limits }))
 }
 
 async function changeUser(flags: TenantFlags, login: string, body: UserChange): Promise<number> {

@@ -1,8 +1,10 @@
 /** The flags that the commands for users, roles and tokens share. */
 
+import type { Problem } from '../../../api/problems.ts'
+import { compareAndSet, RETRY } from '../../../base/scheduling/compare-and-set.ts'
 import { type AnyFlags, type Command, Option } from '../../../command/commander.ts'
 import { collect, integerBetween } from '../../../command/common-options.ts'
-import { usageError } from '../../../command/exit.ts'
+import { CommandError, EXIT, usageError } from '../../../command/exit.ts'
 import { RECORD_LIMITS } from '../../../kv/records/limits.ts'
 import { PAGE_DEFAULT } from '../../../mqtt/paging.ts'
 import { parseUserLimits, splitLimitPairs, USER_LIMIT_NAMES, type UserLimits } from '../../../tenant/user-limits.ts'
@@ -13,25 +15,47 @@ export const LIMIT = [
   collect,
 ] as const
 
-/**
- * Returns the fields of a request that apply `--limits` to the stored limits, or none without that flag. The request
- * replaces all limits, so it is conditional on the version that was read.
- */
-export async function changedLimits(
-  limits: string[] | undefined,
-  readStored?: () => Promise<{ limits?: UserLimits; version: number } | undefined>,
-): Promise<{ limits?: UserLimits; version?: number }> {
+/** Maximum attempts of a change of limits that other changes overtake. */
+const ATTEMPTS_MAX = 20
+
+type Stored = { limits?: UserLimits; version: number }
+
+/** Returns the field of a request that applies `--limits` to the stored limits. It is absent without that flag. */
+export function changedLimits(limits: string[] | undefined, stored?: UserLimits): { limits?: UserLimits } {
   if (limits === undefined) return {}
-  const fail = (problem: string) => usageError(`--limits: ${problem}`)
-  const given = splitLimitPairs(
-    limits.flatMap((list) => list.split(/,(?=\s*\w+=)/)),
-    fail,
-  )
-  const stored = await readStored?.()
-  return {
-    limits: parseUserLimits({ ...stored?.limits, ...given }, fail) ?? {},
-    ...(stored && { version: stored.version }),
-  }
+  return { limits: parseUserLimits({ ...stored, ...pairsOf(limits) }, limitsError) ?? {} }
+}
+
+/**
+ * Writes a user or role with `--limits` applied. A request replaces all limits, so it is conditional on the version that
+ * was read, and is repeated if another change came in between.
+ */
+export async function writeWithLimits<Result>(
+  limits: string[] | undefined,
+  read: () => Promise<Stored | undefined>,
+  write: (fields: Partial<Stored>) => Promise<Result>,
+): Promise<Result> {
+  if (limits === undefined) return await write({})
+  pairsOf(limits) // A mistake is reported even if no node runs.
+  const contended = () => new CommandError(EXIT.failed, 'Cannot set the limits: too many concurrent changes; try again')
+  return await compareAndSet(ATTEMPTS_MAX, contended, async () => {
+    const stored = await read()
+    try {
+      return await write({ ...changedLimits(limits, stored?.limits), ...(stored && { version: stored.version }) })
+    } catch (error) {
+      if (((error as Error).cause as Partial<Problem> | undefined)?.currentVersion === undefined) throw error
+      return RETRY
+    }
+  })
+}
+
+function pairsOf(limits: string[]) {
+  const pairs = limits.flatMap((list) => list.split(/,(?=\s*\w+=)/))
+  return splitLimitPairs(pairs, limitsError)
+}
+
+function limitsError(problem: string): CommandError {
+  return usageError(`--limits: ${problem}`)
 }
 
 export function withPaging<Flags extends AnyFlags>(command: Command<[], Flags>) {

@@ -12,7 +12,7 @@ import { EXACT, type ExactFlags, formatWarnings, refuseUnlessExact } from '../..
 import { findRefusedInPattern, markStray } from '../../../domain/stray-characters.ts'
 import { formatLimitPairs } from '../../../tenant/user-limits.ts'
 import { roleWarnings } from '../../typing-warnings.ts'
-import { changedLimits, formatNext, LIMIT, withPaging } from './options.ts'
+import { formatNext, LIMIT, withPaging, writeWithLimits } from './options.ts'
 
 type RoleList = Result<'GET /tenants/{tenant}/roles'>
 type RoleInfo = RoleList['roles'][number]
@@ -76,20 +76,21 @@ async function setRole(name: string, texts: string[], flags: FlagsOf<typeof addR
   if (texts.length === 0 && flags.limits === undefined) throw new CommandError(EXIT.usage, 'Give rules or --limits')
   const rules = texts.map((rule) => parseRule(rule, flags))
   refuseUnlessExact(flags, roleWarnings({ name, rules }, findRefusedInPattern))
-  const limits = await changedLimits(flags.limits, async () => {
+  const read = async () => {
     const { roles } = await apiRequest(flags, 'GET /tenants/{tenant}/roles', {
       to: 'set the role',
       params: { tenant: flags.tenant },
       query: { prefix: name, limit: 1 },
     })
     return roles.find((each) => each.name === name)
-  })
-  const body = { ...(rules.length > 0 && { rules }), ...limits }
-  const role = await apiRequest(flags, 'PUT /tenants/{tenant}/roles/{name}', {
-    to: 'set the role',
-    params: { tenant: flags.tenant, name },
-    body,
-  })
+  }
+  const role = await writeWithLimits(flags.limits, read, (limits) =>
+    apiRequest(flags, 'PUT /tenants/{tenant}/roles/{name}', {
+      to: 'set the role',
+      params: { tenant: flags.tenant, name },
+      body: { ...(rules.length > 0 && { rules }), ...limits },
+    }),
+  )
   return show(flags, role, () => formatRoles([role]))
 }
 

@@ -84,6 +84,9 @@ describe('mosquitto.conf', () => {
     ['listener 1883\nbind_interface eth0', ['192.0.2.1', '2001:db8::1']],
     ['listener 1883\nbind_interface lo\nsocket_domain ipv4', ['127.0.0.1']],
     ['listener 1883 192.0.2.2\nbind_interface eth0', ['192.0.2.2']],
+    ['listener 1883 0.0.0.0\nbind_interface eth0', ['192.0.2.1']],
+    ['listener 1883 localhost\nbind_interface lo', ['127.0.0.1', '::1']],
+    ['listener 1883 127.0.0.1\nbind_interface eth0', []],
     ['allow_anonymous true\nlistener 1883 fe80::1%eth0', ['fe80::1%eth0']],
     ['listener 0 /run/mqtt.sock\nprotocol websockets', []],
   ])('on a machine with IPv6, %j listens on %j', (text, hosts) => {

@@ -69,7 +69,8 @@ beforeEach(async () => {
     },
   }
   const log = { ...silentLogger, warn: complaints, error: complaints, child: () => log }
-  const services = { admin: { find: async () => STREAM }, fields, clock, log } as unknown as StreamDependencies
+  const names = { replaceIds: (text: string) => text.replace('node-id', 'alpha') }
+  const services = { admin: { find: async () => STREAM }, fields, clock, log, names } as unknown as StreamDependencies
   const backup = { method: 'GET', path: '/backup', role: 'admin', tag: 'backup', summary: 'Downloads.' } as const
   const routes: ApiRoute[] = [...streamRoutes(services), { ...backup, download: () => ({ body: Buffer.from('ok') }) }]
   api = await openTestApi({ clock, log, routes, tokens: [ACME, OPERATOR, ...OTHERS] })
@@ -145,9 +146,9 @@ test('a client that reads no events for over a minute is disconnected', async ()
 })
 
 test('a failure midway is an error event, or breaks the download', async () => {
-  store.beforeRead = () => store.reads % 5 === 0 && Promise.reject(new BrokerError('NO_QUORUM', 'No quorum'))
+  store.beforeRead = () => store.reads % 5 === 0 && Promise.reject(new BrokerError('NO_QUORUM', 'No node-id'))
   const events = await text(await request('fields?fields=payload'))
-  expect(events).toMatch(/event: error\ndata: {"code":"NO_QUORUM","message":"No quorum"}\n\n$/)
+  expect(events).toMatch(/event: error\ndata: {"code":"NO_QUORUM","message":"No alpha"}\n\n$/)
   await expect(text(await request('fields.csv?fields=payload'))).rejects.toThrow('aborted')
 })
 
