@@ -149,12 +149,12 @@ const DEFAULTS = {
   retainedHoldMsMax: 750,
   /**
    * Maximum topics of live messages that are tracked for a subscriber that receives retained ones, besides the topics
-   * of the pages that wait.
+   * of the pages that have been read.
    */
   liveTopicsMax: 10_000,
   /** Maximum waiting filters whose first page of retained messages is read ahead. */
   filtersAheadMax: 32,
-  /** Maximum messages in the first page of a filter's retained messages. Later pages double. */
+  /** Maximum messages in the first page of a filter's retained messages. A page that is read ahead is larger. */
   retainedPageMessages: 256,
   /** Maximum bytes in the first page of a filter's retained messages. A page has at least one message. */
   retainedPageBytes: 128 * 1024,

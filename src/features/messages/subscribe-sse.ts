@@ -234,7 +234,7 @@ class Reader {
    * the subscriber has already received a newer message on the same topic.
    */
   sendRetainedMessage(message: Message): boolean {
-    if ((this.live?.get(message.topic) ?? 0) > message.timestamp) return false
+    if ((this.live?.timestampOf(message.topic) ?? 0) > message.timestamp) return false
     return this.#send('retained', message)
   }
 
@@ -247,7 +247,7 @@ class Reader {
     const cost = Math.max(1, message.payload.length / COST_UNIT_BYTES)
     this.#own.left -= cost
     this.#shared.left -= cost
-    this.live?.note(message.topic, message.timestamp)
+    this.live?.note(message.topic, { timestamp: message.timestamp })
     this.#send('message', message)
   }
 

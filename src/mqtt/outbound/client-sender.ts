@@ -24,13 +24,9 @@ import { type DropReason, Outbound, type SentPacket } from '../session/outbound.
 import { mayRepeat, type UnackedSharedMessage } from '../session/shared-inflight.ts'
 import { GroupWorker } from './group-worker.ts'
 import { allowsGaps, memoryQueueBytesOf } from './memory-queue.ts'
-import {
-  type RetainedDependencies,
-  RetainedStream,
-  type RetainedTarget,
-  type SubscribedFilters,
-} from './retained-stream.ts'
-import { UNQUEUED } from './send-order.ts'
+import { UNQUEUED } from './place.ts'
+import type { RetainedDependencies, RetainedParts, RetainedTarget, SubscribedFilters } from './retained-parts.ts'
+import { RetainedStream } from './retained-stream.ts'
 import { WindowedDeliveries } from './windowed-deliveries.ts'
 
 /**
@@ -140,7 +136,7 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
     return this.#retained !== null
   }
 
-  retainedEnded(stream: RetainedStream): void {
+  retainedEnded(stream: RetainedParts): void {
     if (this.#retained !== stream) return
     this.#retained = null
     if (this.#replays === null) this.outbound.onRoom = null
@@ -190,9 +186,9 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
       subscriptionIds: target.subscriptionIds,
     }
     const isDropped = Math.min(publication.qos, target.qos) === 0 && this.#isStalled(publication.payloadBytes)
-    if (retained.passes(live, isDropped)) return this.#send(publication, target)
+    if (retained.order.passes(live, isDropped)) return this.#send(publication, target)
     const message = publication.message()
-    retained.hold(live, message, () => {
+    retained.order.hold(live, message, () => {
       if (this.mayReceive(topic)) this.#deliverHeld(message, target)
       else this.reportWithheld(topic, message.qos)
     })
@@ -200,10 +196,10 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
 
   deliverPackets(packets: Buffer, count: number, topic: string, timestamp: number, publisher: string): 0 | 1 {
     const live = { topic, timestamp, publisher, sequence: UNQUEUED, subscriptionIds: [] }
-    if (this.#retained!.passes(live, this.#isStalled(packets.length)))
+    if (this.#retained!.order.passes(live, this.#isStalled(packets.length)))
       return sendQos0(this, packets, 0, packets.length, count, topic)
     const copy = Buffer.from(packets)
-    this.#retained!.hold(live, copy.length, () => {
+    this.#retained!.order.hold(live, copy.length, () => {
       if (this.mayReceive(topic)) sendQos0(this, copy, 0, copy.length, count, topic)
       else this.reportWithheld(topic, 0)
     })

@@ -6,7 +6,7 @@ import { exceeds, reaches } from '../../domain/thresholds.ts'
 import { StorageWindow } from '../../inbox/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import type { Dependencies } from '../dependencies.ts'
-import { retryDelayMs } from './retained-scan.ts'
+import { type RetainedScan, retryDelayMs } from './retained-scan.ts'
 
 /** The number of waiting messages follows the client's acknowledgements, from this up to `queuedRetainedMessagesMax`. */
 const MESSAGES_MIN = 8
@@ -22,22 +22,20 @@ const ENTRY_BYTES = 24
 const WRITE_BYTES = 2_048
 
 /** A retained message, as one subscription gets it. */
-export interface Copy<Job> {
+export interface Copy {
   readonly message: Message
   readonly qos: QoS
   readonly ids: readonly number[]
-  readonly job: Job
+  readonly scan: RetainedScan
 }
 
-interface Listener<Job> {
+interface Listener {
   /** Called when the queue may accept another message. */
   wake(): void
-  /** Called for the first failure of a write that is retried. */
-  delayed(job: Job, error: Error): void
   /** Whether a write must still be retried. */
-  isDue(copy: Copy<Job>): boolean
+  isDue(copy: Copy): boolean
   /** Called for a message that will not arrive: a full queue has dropped it, it is no longer due, or its write failed. */
-  lost(job: Job, cause: 'dropped' | 'obsolete' | Error): void
+  lost(scan: RetainedScan, cause: 'dropped' | 'obsolete' | Error): void
 }
 
 /**
@@ -47,13 +45,13 @@ interface Listener<Job> {
  * A full queue drops entries without notice, which shows only when a later one arrives. So the limit lets one more
  * message pass whenever the client has received a share of the queue in other entries, and none of these.
  */
-export class QueuedRetained<Job> {
+export class QueuedRetained {
   readonly #client: Client
   readonly #deps: Dependencies<'clock' | 'inbox' | 'router'>
   readonly #window = new StorageWindow()
-  readonly #listener: Listener<Job>
+  readonly #listener: Listener
   /** In queue order. */
-  readonly #queued: { job: Job; topic: string; timestamp: number; bytes: number }[] = []
+  readonly #queued: { scan: RetainedScan; topic: string; timestamp: number; bytes: number }[] = []
   #bytes = 0
   /** None of them is an entry up to this one. */
   #earlierUpTo: number
@@ -63,16 +61,16 @@ export class QueuedRetained<Job> {
   #retrying = 0
   #isWaitingForTurn = false
 
-  constructor(client: Client, deps: Dependencies<'clock' | 'inbox' | 'router'>, listener: Listener<Job>) {
+  constructor(client: Client, deps: Dependencies<'clock' | 'inbox' | 'router'>, listener: Listener) {
     this.#client = client
     this.#deps = deps
     this.#earlierUpTo = client.owner?.tailAtAttach ?? 0
     this.#listener = listener
   }
 
-  /** The job of the message that the queue delivers next. */
-  get firstJob(): Job | undefined {
-    return this.#queued[0]?.job
+  /** The scan of the message that the queue delivers next. */
+  get firstScan(): RetainedScan | undefined {
+    return this.#queued[0]?.scan
   }
 
   accepts(message: Message): boolean {
@@ -80,9 +78,11 @@ export class QueuedRetained<Job> {
   }
 
   /** The message later leaves through {@link arrived}, or is reported as lost. */
-  add(copy: Copy<Job>, failures = 0): void {
-    const { message, qos, ids, job } = copy
-    const queued = { job, topic: message.topic, timestamp: message.timestamp, bytes: bytesOf(message) }
+  add(copy: Copy, failures = 0): void {
+    const { message, qos, ids, scan } = copy
+    // An earlier connection's writes can be applied after this one's attach.
+    if (this.#queued.length === 0) this.#earlierUpTo = Math.max(this.#earlierUpTo, scan.queueTail)
+    const queued = { scan, topic: message.topic, timestamp: message.timestamp, bytes: bytesOf(message) }
     this.#queued.push(queued)
     this.#bytes += queued.bytes
     this.#others = { messages: 0, bytes: 0 }
@@ -99,26 +99,21 @@ export class QueuedRetained<Job> {
       if (at >= 0) {
         this.#splice(at, 1)
         if (error !== null || results![0] === 'full') this.#failed(copy, error ?? new QueueFull(inbox), failures + 1)
-        else this.#listener.lost(job, 'dropped')
+        else this.#listener.lost(scan, 'dropped')
       }
       this.#listener.wake()
     })
   }
 
-  /** Returns the job of a retained message that the queue has delivered, or null if this connection did not queue it. */
-  arrived({ topic, timestamp }: Message, sequence: number): Job | null {
+  /** Returns the scan of a retained message that the queue has delivered, or null if this connection did not queue it. */
+  arrived({ topic, timestamp }: Message, sequence: number): RetainedScan | null {
     if (sequence <= this.#earlierUpTo) return null
     const at = this.#queued.findIndex((queued) => queued.timestamp === timestamp && queued.topic === topic)
     if (at < 0) return null
     this.#others = { messages: 0, bytes: 0 }
-    const jobs = this.#splice(0, at + 1)
-    for (const earlier of jobs.slice(0, at)) this.#listener.lost(earlier, 'dropped')
-    return jobs[at]!
-  }
-
-  /** Reports the queue's last entry. An earlier connection's writes can be applied after this one's attach. */
-  tailIs(sequence: number): void {
-    if (this.#queued.length === 0) this.#earlierUpTo = Math.max(this.#earlierUpTo, sequence)
+    const scans = this.#splice(0, at + 1)
+    for (const earlier of scans.slice(0, at)) this.#listener.lost(earlier, 'dropped')
+    return scans[at]!
   }
 
   acknowledged(): void {
@@ -158,23 +153,23 @@ export class QueuedRetained<Job> {
   }
 
   /** Retries a write only if the error proves that it was not applied. A QoS 2 message could otherwise arrive twice. */
-  #failed(copy: Copy<Job>, error: Error, failures: number): void {
+  #failed(copy: Copy, error: Error, failures: number): void {
     const isUnapplied = error instanceof BrokerError && ERRORS[error.code].retry === 'always'
-    if (!isUnapplied) return this.#listener.lost(copy.job, error)
-    if (failures === 1) this.#listener.delayed(copy.job, error)
+    if (!isUnapplied) return this.#listener.lost(copy.scan, error)
+    if (failures === 1) copy.scan.report(error)
     this.#retrying++
     this.#deps.clock.after(retryDelayMs(failures), () => {
       this.#retrying--
       if (this.#listener.isDue(copy)) this.add(copy, failures)
-      else this.#listener.lost(copy.job, 'obsolete')
+      else this.#listener.lost(copy.scan, 'obsolete')
       this.#listener.wake()
     })
   }
 
-  #splice(start: number, count: number): Job[] {
+  #splice(start: number, count: number): RetainedScan[] {
     const removed = this.#queued.splice(start, count)
     for (const { bytes } of removed) this.#bytes -= bytes
-    return removed.map(({ job }) => job)
+    return removed.map(({ scan }) => scan)
   }
 }
 

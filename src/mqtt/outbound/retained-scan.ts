@@ -1,16 +1,31 @@
+import { BrokerError, errorMessage, isTemporary } from '../../base/errors.ts'
+import { sleep } from '../../base/time/clock.ts'
+import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { Message } from '../../domain/message.ts'
 import { crossed, exceeds, THRESHOLD_DEFAULTS, thresholds } from '../../domain/thresholds.ts'
+import { StorageWindow } from '../../inbox/index.ts'
 import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
+import type { RateQuota } from '../../tenant/index.ts'
 import type { MemoryAccount } from '../memory/account.ts'
 import { RETRY_DELAY_MS } from '../session/refusals.ts'
 import { KeptPages, PAGE_MESSAGE_BYTES } from './kept-pages.ts'
+import type { Place } from './place.ts'
+import type { RetainedParts } from './retained-parts.ts'
 
-/** Pages double from the first size to the largest, which is small enough that a read does not delay other clients. */
-export const FIRST_PAGE = {
-  messagesMax: THRESHOLD_DEFAULTS.retainedPageMessages,
+/** A page that is read ahead has this many times the size of the first, which still does not delay other clients. */
+const AHEAD_FACTOR = 4
+/**
+ * The read that checks whether a filter matches any retained message. A SUBACK waits for it. A timeout costs two
+ * commands and another read, so it must be longer than a read takes in a storm.
+ */
+const FIRST_MESSAGE: RetainPageRequest = {
+  after: null,
+  messagesMax: 1,
   bytesMax: THRESHOLD_DEFAULTS.retainedPageBytes,
+  deadlineMs: 4_000,
 }
-const LARGEST_PAGE = { messagesMax: 500, bytesMax: 512 * 1024 }
+/** The memory of a scan without its filter and its pages. */
+const SCAN_BYTES = 800
 
 /** Longest pause between retries of reading or queueing retained messages. They end with the subscription or the connection. */
 const RETRY_DELAY_MS_MAX = 5_000
@@ -19,71 +34,115 @@ export function retryDelayMs(failures: number): number {
   return Math.min(failures * RETRY_DELAY_MS, RETRY_DELAY_MS_MAX)
 }
 
-export interface ScanSource {
-  /** Keeps the page in `pages` as soon as it has arrived. */
-  read(request: RetainPageRequest, pages: KeptPages): Promise<RetainPage>
-  /** Returns a function that reports whether a page that is read now is still recent enough to be sent. */
-  watch(): () => boolean
+/** The stream for which a scan reads. */
+export interface ScanOwner extends RetainedParts {
+  hasFound: boolean
+  offer(message: Message, scan: RetainedScan): boolean
+  afterWake(resume: () => void): void
 }
 
-/** Reads the retained messages of one filter page by page, with at most one page of read-ahead. Memory
- * that is short makes the pages smaller. */
+/**
+ * Reads the retained messages of one subscription page by page, and offers them as fast as the client takes them. It
+ * reads at most one page ahead, so that an acknowledgement waits for no read. Memory that is short makes the pages smaller.
+ *
+ * After a temporary failure, a read is retried until it succeeds, because the SUBACK has promised these messages. The
+ * connection stays open meanwhile, so that the client still gets newly published messages.
+ */
 export class RetainedScan {
-  /** False once the last page has been returned. */
-  hasMore = true
-  readonly #source: ScanSource
+  readonly filter: string
+  readonly place: Place
+  options: SubscriptionOptions
+  /** It is `cancelled` after an UNSUBSCRIBE. A later subscription to the same filter has its own scan. */
+  state: 'reading' | 'read' | 'cancelled' = 'reading'
+  /** The number of messages that the stream has taken. */
+  count = 0
+  /** The last entry of the session's queue, as far as a read has seen it. */
+  queueTail = 0
+  readonly #owner: ScanOwner
   readonly #memory: MemoryAccount
   readonly #pages: KeptPages
-  #current: readonly Message[] = []
+  readonly #window = new StorageWindow()
   #left: number
-  #size = { messagesMax: thresholds.retainedPageMessages, bytesMax: thresholds.retainedPageBytes }
   #after: Uint8Array | null = null
-  #ahead: { page: Promise<RetainPage | null>; isRecent(): boolean } | null = null
+  #hasMore = true
+  #ahead: Promise<RetainPage | null> | null = null
 
-  constructor(source: ScanSource, matchesMax: number, memory: MemoryAccount) {
-    this.#memory = memory
-    this.#pages = new KeptPages(memory)
-    this.#source = source
-    this.#left = matchesMax
+  constructor(owner: ScanOwner, filter: string, options: SubscriptionOptions, place: Place) {
+    this.filter = filter
+    this.options = options
+    this.place = place
+    this.#owner = owner
+    this.#memory = owner.target.output.memory
+    this.#pages = new KeptPages(this.#memory, owner.order.sent.topics)
+    this.#left = owner.client.session.settings!.retainMatchMax || Number.POSITIVE_INFINITY
+    this.#memory.charge(SCAN_BYTES + filter.length)
   }
 
-  /** Whether the scan has ended at its limit, before the last match. */
-  get isTruncated(): boolean {
-    return !this.hasMore && this.#after !== null
+  /** False once the connection has closed or the client has unsubscribed [MQTT-3.10.4-2]. */
+  get isWanted(): boolean {
+    return this.state !== 'cancelled' && !this.#owner.order.isClosed && this.#owner.filters.has(this.filter)
+  }
+
+  async run(): Promise<void> {
+    const { tenant, clientId, traffic } = this.#owner.client
+    const { clock, events, scheduler } = this.#owner.deps
+    traffic.retainReads++
+    do {
+      const messages = await this.next()
+      if (messages.length > 0) await this.#waitForRate(messages)
+      const end = this.count + messages.length
+      for (const message of messages) {
+        if (end - this.count <= this.#window.size(clock.monotonic())) this.readAhead()
+        while (this.isWanted && !this.#owner.offer(message, this))
+          await new Promise<void>((resolve) => this.#owner.afterWake(resolve))
+        if (!this.isWanted) return
+        this.#window.consumed(1, clock.monotonic())
+        this.count++
+        traffic.retainMatched++
+        traffic.retainMatchedBytes += message.payload.length
+      }
+      this.#pages.release(messages)
+      if (this.#hasMore) await scheduler.turn('background', tenant)
+    } while (this.#hasMore && this.isWanted)
+    if (!this.#hasMore && this.#after !== null)
+      events.report('tenant.quota', tenant, clientId, 0, { resource: 'retainMatchMax', limit: this.count })
+    events.report('retain.matched', tenant, clientId, 0, { filter: this.filter, count: this.count })
   }
 
   /** Starts to read the next page, unless that has been done. */
   readAhead(): void {
-    if (this.#ahead !== null || !this.hasMore || this.#memory.bytes > this.#memory.shareBytes) return
+    if (this.#ahead !== null || !this.#hasMore || this.#memory.bytes > this.#memory.shareBytes) return
     const isPreview = this.#after === null
-    if (!isPreview) this.#grow()
+    const read = isPreview ? this.#read(1, thresholds.retainedPreviewBytes) : this.#read(AHEAD_FACTOR)
     // A page has at least one message of any size, and many filters may wait. A large preview is therefore read again.
-    const page = this.#read(isPreview ? thresholds.retainedPreviewBytes : this.#size.bytesMax).then((read) =>
-      isPreview && exceeds('retainedPreviewBytes', read.messages[0]?.payload.length ?? 0) ? this.#discard(read) : read,
+    this.#ahead = read.then((page) =>
+      isPreview && exceeds('retainedPreviewBytes', page.messages[0]?.payload.length ?? 0) ? this.#discard(page) : page,
     )
     // `next` reports a failure, unless the subscription ends first.
-    page.catch(ignore)
-    this.#ahead = { page, isRecent: this.#source.watch() }
+    this.#ahead.catch(() => {})
   }
 
   async next(): Promise<readonly Message[]> {
-    this.#pages.release(this.#current)
-    const isRecent = this.#ahead?.isRecent()
-    if (isRecent === false) this.#ahead!.page.then((page) => page && this.#discard(page), ignore)
-    const ahead = isRecent ? await this.#ahead!.page : null
-    this.#ahead = null
-    const page = ahead ?? (await this.#read(this.#size.bytesMax))
+    const page = (this.#ahead && (await this.#ahead)) ?? (await this.#read())
     const { messages, next } = this.#mustTakeTurn(page) ? await this.#readInTurn(page) : page
-    this.#current = messages
+    this.#ahead = null
     this.#after = next
     this.#left -= messages.length
-    this.hasMore = next !== null && this.#left > 0
-    if (this.hasMore && messages.length >= thresholds.retainedPageMessages) crossed('retainedPageMessages')
+    this.#hasMore = next !== null && this.#left > 0
+    if (this.#hasMore && messages.length >= thresholds.retainedPageMessages) crossed('retainedPageMessages')
     return messages
   }
 
+  report(error: unknown): void {
+    const { client, deps } = this.#owner
+    const detail = { reason: 'match', topic: this.filter, message: errorMessage(error) } as const
+    deps.events.report('retain.failed', client.tenant, client.clientId, 0, detail)
+  }
+
+  /** Releases its memory. Call it once. */
   close(): void {
     this.#pages.close()
+    this.#memory.charge(-SCAN_BYTES - this.filter.length)
   }
 
   /** A page has at least one message, so a large one can exceed the share that the page was sized for. */
@@ -103,7 +162,7 @@ export class RetainedScan {
     return new Promise((resolve) => {
       const read = (): void => {
         memory.charge(0, bytes)
-        resolve(this.#read(this.#size.bytesMax).finally(() => memory.charge(0, -bytes)))
+        resolve(this.#read().finally(() => memory.charge(0, -bytes)))
       }
       memory.budget.turns.wait(memory, read, () => memory.budget.isNearlyFull)
     })
@@ -114,22 +173,67 @@ export class RetainedScan {
     return null
   }
 
-  #grow(): void {
-    this.#size = {
-      messagesMax: Math.min(2 * this.#size.messagesMax, LARGEST_PAGE.messagesMax),
-      bytesMax: Math.min(2 * this.#size.bytesMax, LARGEST_PAGE.bytesMax),
-    }
-  }
-
-  #read(bytesMax: number): Promise<RetainPage> {
+  async #read(factor = 1, bytesMax = factor * thresholds.retainedPageBytes): Promise<RetainPage> {
+    const { client, deps, target } = this.#owner
     const shareBytes = Math.max(PAGE_MESSAGE_BYTES, this.#memory.shareBytes)
+    const messagesMax = Math.min(factor * thresholds.retainedPageMessages, THRESHOLD_DEFAULTS.retainQueryMessagesMax)
     const request = {
       after: this.#after,
-      messagesMax: Math.min(this.#size.messagesMax, this.#left, Math.floor(shareBytes / PAGE_MESSAGE_BYTES)),
+      messagesMax: Math.min(messagesMax, this.#left, Math.floor(shareBytes / PAGE_MESSAGE_BYTES)),
       bytesMax: Math.min(bytesMax, Math.floor(shareBytes)),
     }
-    return this.#source.read(request, this.#pages)
+    for (let failures = 1; this.isWanted; failures++) {
+      try {
+        const beganMs = deps.clock.monotonic()
+        const page = await deps.retain.match(client.tenant, this.filter, request)
+        this.#pages.keep(page.messages)
+        this.#owner.hasFound ||= page.messages.length > 0
+        await this.#waitForEarlier(page.messages)
+        target.catchUp()
+        this.#window.committed(deps.clock.monotonic() - beganMs)
+        return page
+      } catch (error) {
+        if (!(error instanceof BrokerError && isTemporary(error))) throw error
+        if (failures === 1) this.report(error)
+      }
+      await sleep(deps.clock, retryDelayMs(failures))
+    }
+    return { messages: [], next: null }
+  }
+
+  /** Resolves when no live message that was routed before these can follow them. */
+  async #waitForEarlier(messages: readonly Message[]): Promise<void> {
+    const { client, deps, filters, order } = this.#owner
+    await deps.router.liveBarrier.arrived(client.tenant, messages, client.persistent ? 'persistent' : 'clean')
+    // At QoS 1 and 2, the session's queue keeps the order. At QoS 0, the message bypasses the queue. After a resume, the
+    // queue may have the message already.
+    const needsTurn = ({ qos }: Message) => this.place.isResumed || Math.min(qos, this.options.qos) === 0
+    if (!client.persistent || !messages.some(needsTurn)) return
+    // A turn follows all that the queue has when it is requested, so that must not wait for the client's backlog.
+    const turn = () => new Promise<number>((resolve) => deps.inbox.awaitQos0Turn(client.owner!, resolve))
+    this.queueTail = await turn()
+    await (order.heldSent(this.place)?.then(turn) ?? (filters.hasPostponed && turn()))
+  }
+
+  /** Waits for the tenant's rates of retained messages, in count and in bytes. */
+  async #waitForRate(messages: readonly Message[]): Promise<void> {
+    const { retainMatchesPerSecond, retainMatchBytesPerSecond } = this.#owner.client.quota.rates
+    const bytes = messages.reduce((sum, { payload }) => sum + payload.length, 0)
+    const wait = (rate: RateQuota, amount: number) =>
+      new Promise((resolve) => rate.acquire(amount, Number.POSITIVE_INFINITY, resolve))
+    await wait(retainMatchesPerSecond, messages.length)
+    await wait(retainMatchBytesPerSecond, bytes)
   }
 }
 
-function ignore(): void {}
+/**
+ * Resolves with true if an active subscription matches no retained message, which completes its read. Resolves with
+ * false if it matches some, or if the store does not respond in time.
+ */
+export async function matchesNothing({ client, deps }: RetainedParts, filter: string): Promise<boolean> {
+  const page = await deps.retain.match(client.tenant, filter, FIRST_MESSAGE).catch(() => null)
+  if (page === null || page.messages.length > 0 || page.next !== null) return false
+  client.traffic.retainReads++
+  deps.events.report('retain.matched', client.tenant, client.clientId, 0, { filter, count: 0 })
+  return true
+}

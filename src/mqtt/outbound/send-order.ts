@@ -10,9 +10,11 @@
 
 import type { Clock } from '../../base/time/clock.ts'
 import { FilterIndex } from '../../domain/filter-index.ts'
-import { type Message, messageBytes } from '../../domain/message.ts'
+import { type Message, messageBytes, remainingExpirySeconds } from '../../domain/message.ts'
 import { crossed, THRESHOLD_DEFAULTS, thresholds } from '../../domain/thresholds.ts'
 import type { MemoryAccount } from '../memory/account.ts'
+import { type Live, type Place, UNQUEUED } from './place.ts'
+import { SentLive } from './sent-live.ts'
 
 /** Maximum wait of a held message of another subscription than the one whose retained messages are being sent. */
 export const OTHERS_HOLD_MS_MAX = 250
@@ -28,48 +30,10 @@ const OVERHEAD_BYTES = 200
 /** The memory of a held message's record and closures. */
 const HELD_BYTES = 600
 
-/** The sequence number of a message that does not come from the session's queue. */
-export const UNQUEUED = Number.POSITIVE_INFINITY
+type MutablePlace = { -readonly [Field in keyof Place]: Place[Field] }
 
-export class Place {
-  /** Counts the SUBSCRIBEs in the order in which they began. */
-  readonly serial: number
-  /** True for a SUBSCRIBE of an earlier connection. */
-  readonly isResumed: boolean
-  /** When the broker began to handle the SUBSCRIBE, or 0 if that is unknown. */
-  readonly beganAtMs: number
-  /** Counts the places in the order in which they were taken. It is 0 before that. */
-  number = 0
-  /** The entries of the session's queue up to this one precede the SUBSCRIBE. Null while that is unknown. */
-  earlierUpTo: number | null = null
-  /** For a persistent session: true once the lookup of `earlierUpTo` has begun. */
-  isLookedUp = false
-  isAcknowledged = false
-  /** What the messages behind it wait for: its SUBACK, its reads, and its retained messages that are not sent yet. */
-  unfinished = 1
-  isFinished = false
-  readonly filters: string[] = []
-  /** How many of its filters {@link SendOrder} has indexed. */
-  indexed = 0
-
-  constructor(serial: number, isResumed: boolean, beganAtMs: number) {
-    this.serial = serial
-    this.isResumed = isResumed
-    this.beganAtMs = beganAtMs
-  }
-}
-
-export interface Ordered {
-  readonly topic: string
-  readonly timestamp: number
-  /** Its position in the session's queue, or {@link UNQUEUED}. */
-  readonly sequence: number
-  readonly publisher: string
-  /** True for an entry of the session's queue at QoS 1 or 2, which its feed counts as in flight. */
-  readonly awaitsAck?: boolean | undefined
-}
-
-interface Held extends Omit<Ordered, 'sequence'> {
+interface Held {
+  readonly live: Live
   /** The number of the last place before it. */
   readonly follows: number
   readonly bytes: number
@@ -86,24 +50,25 @@ interface Held extends Omit<Ordered, 'sequence'> {
 type HoldsOthers = (first: Place, topics: IteratorObject<string>) => boolean
 
 export class SendOrder {
+  readonly sent: SentLive
+  isClosed = false
   bytes = 0
   /** The number of held entries of the session's queue at QoS 1 and 2. */
   entries = 0
-  lastSerial = 0
   /** Counts the retained messages that have been sent. */
   retainedSent = 0
   readonly #clock: Pick<Clock, 'after' | 'monotonic' | 'now'>
   readonly #bytesMax: number
   readonly #memory: MemoryAccount
   readonly #holdsOthers: HoldsOthers
+  #lastSerial = 0
   #lastNumber = 0
-  /** The number of places that are not finished, including those beyond the bound. */
-  #unfinished = 0
+  /** The places that are not finished, including those beyond the bound. */
+  readonly #unfinished = new Set<Place>()
   /** The SUBSCRIBEs that have not taken their places, in order. */
-  readonly #pending = new Set<Place>()
-  /** The same by their filters. Most get no message meanwhile, so they are indexed only when one arrives. */
+  readonly #pending = new Set<MutablePlace>()
+  /** The same by their filters. Most get no message meanwhile, so the index is built only when one arrives. */
   #byFilter: FilterIndex<Place> | null = null
-  readonly #unindexed = new Set<Place>()
   /** The places that hold messages back, in order. */
   readonly #taken = new Set<Place>()
   #held: Held[] = []
@@ -118,6 +83,7 @@ export class SendOrder {
     memory: MemoryAccount,
     holdsOthers: HoldsOthers,
   ) {
+    this.sent = new SentLive(memory)
     this.#holdsOthers = holdsOthers
     this.#memory = memory
     this.#clock = clock
@@ -125,82 +91,77 @@ export class SendOrder {
   }
 
   get isEmpty(): boolean {
-    return this.#unfinished === 0 && !this.#isReleasing
+    return this.#unfinished.size === 0 && !this.#isReleasing
   }
 
   begin(isResumed: boolean): Place {
-    const place = new Place(++this.lastSerial, isResumed, isResumed ? 0 : this.#clock.now())
+    const start = { serial: ++this.#lastSerial, isResumed, beganAtMs: isResumed ? 0 : this.#clock.now() }
+    const place = { filters: [], number: 0, earlierUpTo: null, isAcknowledged: false, unfinished: 1, ...start }
     this.#pending.add(place)
-    this.#unfinished++
+    this.#unfinished.add(place)
     return place
   }
 
   /** Call this before the filter can match a message. */
   addFilter(place: Place, filter: string): void {
     place.filters.push(filter)
-    if (this.#pending.has(place)) this.#unindexed.add(place)
+    if (this.#pending.has(place)) this.#byFilter?.add(filter, place)
   }
 
-  /** Reports that the messages from now on may follow the SUBSCRIBE, except the queue's entries up to `earlierUpTo`. */
-  locate(place: Place, earlierUpTo: number): void {
+  /**
+   * Reports that the messages from now on may follow the SUBSCRIBE, except the queue's entries up to `earlierUpTo`. Only
+   * the first report counts.
+   */
+  locate(place: MutablePlace, earlierUpTo: number): void {
+    if (place.earlierUpTo !== null) return
     place.earlierUpTo = earlierUpTo
     // A place can finish before this. Its late retained messages still need a number, to tell which messages follow them.
-    if (place.isFinished) place.number = ++this.#lastNumber
+    if (!this.#unfinished.has(place)) place.number = ++this.#lastNumber
     if (place.isAcknowledged) this.acknowledge(place)
   }
 
   /** Reports that the SUBACK is being sent, so that every later message follows the SUBSCRIBE. */
-  acknowledge(place: Place): void {
+  acknowledge(place: MutablePlace): void {
     place.isAcknowledged = true
     if (place.earlierUpTo !== null) this.#takeUpTo(place.serial, UNQUEUED)
   }
 
-  /** Reports that one of the things that {@link Place.unfinished} counts is done. */
-  finish(place: Place): void {
-    if (--place.unfinished > 0 || place.isFinished) return
-    place.isFinished = true
-    this.#unfinished--
+  /** Adds one to the things that {@link Place.unfinished} counts. */
+  extend(place: MutablePlace): void {
+    place.unfinished++
+  }
+
+  /** Reports that one of those things is done. */
+  finish(place: MutablePlace): void {
+    if (--place.unfinished > 0 || !this.#unfinished.delete(place)) return
     this.#removePending(place)
     if (this.#taken.delete(place)) this.#release()
   }
 
-  /** Returns the number of the last place before a message that has just arrived. */
-  position({ topic, sequence }: Ordered): number {
-    let last = 0
-    for (const places of this.#pending.size === 0 ? [] : this.#index().match(topic))
-      for (const { serial } of places) last = Math.max(last, serial)
-    if (last > 0) this.#takeUpTo(last, sequence)
-    if (sequence === UNQUEUED) return this.#lastNumber
-    for (const { earlierUpTo, number } of this.#taken) if (sequence <= earlierUpTo!) return number - 1
-    return this.#lastNumber
+  /**
+   * Returns true if a live message may be sent now. Otherwise the caller must {@link hold} it.
+   * @param isDropped true if it would then be dropped. It displaces no retained message, and is not tracked.
+   */
+  passes(live: Live, isDropped = false): boolean {
+    const position = this.#position(live)
+    if (this.#isReleasing || this.#firstTaken <= position) return false
+    if (!isDropped) this.#noteSent(live, position)
+    return true
   }
 
-  /** Whether a message at this position must be held. */
-  isClosed(position: number): boolean {
-    return this.#isReleasing || this.#firstTaken <= position
-  }
-
-  hold(message: Ordered, follows: number, content: Message | number, send: () => void): void {
-    const { topic, timestamp, publisher, awaitsAck } = message
+  hold(live: Live, content: Message | number, send: () => void): void {
+    const follows = this.#position(live)
     const bytes = (typeof content === 'number' ? content : messageBytes(content)) + OVERHEAD_BYTES
     const sinceMs = this.#clock.monotonic()
-    const sentBefore = this.retainedSent
-    const held = {
-      topic,
-      timestamp,
-      publisher,
-      awaitsAck,
-      follows,
-      bytes,
-      content,
-      sinceMs,
-      sentBefore,
-      actions: [send],
+    const sendNoted = () => {
+      // A message that has expired is not sent, so it displaces no retained one.
+      if (typeof content === 'number' || live.dup || remainingExpirySeconds(content, this.#clock.now()) !== 0)
+        this.#noteSent(live, follows)
+      send()
     }
+    const held = { live, follows, bytes, content, sinceMs, sentBefore: this.retainedSent, actions: [sendNoted] }
     this.#held.splice(this.#held.findLastIndex((each) => each.follows <= follows) + 1, 0, held)
-    const onTopic = this.#byTopic.get(topic)
-    if (onTopic === undefined) this.#byTopic.set(topic, [held])
-    else onTopic.push(held)
+    this.#byTopic.getOrInsert(live.topic, []).push(held)
     this.#count(held, 1)
     if (this.bytes > this.#bytesMax) this.#giveUp()
     else this.#startTimer()
@@ -230,10 +191,9 @@ export class SendOrder {
    * Calls `action` after the held messages on a topic up to a timestamp. Returns false if there are none.
    * @param passesOthers true if the older messages of other publishers do not count
    */
-  afterOlder(message: Omit<Ordered, 'sequence'>, passesOthers: boolean, action: () => void): boolean {
-    const { topic, timestamp, publisher } = message
-    const counts = (each: Held) => !passesOthers || each.publisher === publisher
-    const older = this.#byTopic.get(topic)?.findLast((each) => each.timestamp <= timestamp && counts(each))
+  afterOlder({ topic, timestamp, publisher }: Message, passesOthers: boolean, action: () => void): boolean {
+    const counts = (live: Live) => !passesOthers || live.publisher === publisher
+    const older = this.#byTopic.get(topic)?.findLast(({ live }) => live.timestamp <= timestamp && counts(live))
     older?.actions.push(action)
     return older !== undefined
   }
@@ -245,9 +205,9 @@ export class SendOrder {
   }
 
   close(): void {
+    this.isClosed = true
     this.#cancelTimer?.()
     this.#pending.clear()
-    this.#unindexed.clear()
     this.#taken.clear()
     this.#byTopic.clear()
     for (const held of this.#held.splice(0)) this.#count(held, -1)
@@ -262,43 +222,52 @@ export class SendOrder {
     return this.#taken.values().next().value?.number ?? Number.POSITIVE_INFINITY
   }
 
+  /** Returns the number of the last place before a message that has just arrived. */
+  #position({ topic, sequence }: Live): number {
+    let last = 0
+    for (const places of this.#pending.size === 0 ? [] : this.#index().match(topic))
+      for (const { serial } of places) last = Math.max(last, serial)
+    if (last > 0) this.#takeUpTo(last, sequence)
+    if (sequence === UNQUEUED) return this.#lastNumber
+    for (const { earlierUpTo, number } of this.#taken) if (sequence <= earlierUpTo!) return number - 1
+    return this.#lastNumber
+  }
+
   #takeUpTo(serial: number, sequence: number): void {
     for (const place of this.#pending) {
       if (place.serial > serial) return
-      this.#take(place, sequence)
+      if (place.earlierUpTo === null || sequence <= place.earlierUpTo) continue
+      this.#removePending(place)
+      place.number = ++this.#lastNumber
+      this.#taken.add(place)
     }
   }
 
-  #take(place: Place, sequence: number): void {
-    if (place.earlierUpTo === null || sequence <= place.earlierUpTo || !this.#removePending(place)) return
-    place.number = ++this.#lastNumber
-    this.#taken.add(place)
-  }
-
-  #removePending(place: Place): boolean {
-    if (!this.#pending.delete(place)) return false
-    this.#unindexed.delete(place)
+  #removePending(place: Place): void {
+    if (!this.#pending.delete(place)) return
     if (this.#pending.size === 0) this.#byFilter = null
-    else for (let at = 0; at < place.indexed; at++) this.#byFilter!.delete(place.filters[at]!, place)
-    return true
+    for (const filter of place.filters) this.#byFilter?.delete(filter, place)
   }
 
   #index(): FilterIndex<Place> {
-    this.#byFilter ??= new FilterIndex()
-    for (const place of this.#unindexed)
-      while (place.indexed < place.filters.length) this.#byFilter.add(place.filters[place.indexed++]!, place)
-    this.#unindexed.clear()
+    if (this.#byFilter !== null) return this.#byFilter
+    this.#byFilter = new FilterIndex()
+    for (const place of this.#pending) for (const filter of place.filters) this.#byFilter.add(filter, place)
     return this.#byFilter
   }
 
-  #count({ bytes, awaitsAck, content }: Held, change: 1 | -1): void {
+  #noteSent(live: Live, position: number): void {
+    this.sent.note(live, position, live.dup ? 0 : this.#lastSerial)
+  }
+
+  #count({ bytes, live, content }: Held, change: 1 | -1): void {
     this.#memory.charge(change * HELD_BYTES, typeof content === 'number' ? change * content : 0)
     if (typeof content !== 'number') {
       if (change > 0) this.#memory.keep(content)
       else this.#memory.drop(content)
     }
     this.bytes += change * bytes
-    if (awaitsAck) this.entries += change
+    if (live.awaitsAck) this.entries += change
   }
 
   /** The timer runs for as long as any message is held, so it checks each one within `OTHERS_HOLD_MS_MAX`. */
@@ -331,9 +300,9 @@ export class SendOrder {
     this.#isReleasing = true
     while (this.#held.length > 0 && this.#held[0]!.follows < this.#firstTaken) {
       const held = this.#held.shift()!
-      const onTopic = this.#byTopic.get(held.topic)!
+      const onTopic = this.#byTopic.get(held.live.topic)!
       onTopic.splice(onTopic.indexOf(held), 1)
-      if (onTopic.length === 0) this.#byTopic.delete(held.topic)
+      if (onTopic.length === 0) this.#byTopic.delete(held.live.topic)
       this.#count(held, -1)
       for (const action of held.actions) action()
     }

@@ -15,7 +15,8 @@ import type { Client, ClientCloser } from '../connection/client-info.ts'
 import type { Dependencies } from '../dependencies.ts'
 import { NO_MEMORY } from '../memory/subscription-memory.ts'
 import type { ClientSender } from '../outbound/client-sender.ts'
-import type { Place } from '../outbound/send-order.ts'
+import type { Place } from '../outbound/place.ts'
+import { matchesNothing } from '../outbound/retained-scan.ts'
 import { packetLimitOf } from '../routing/groups/packet-limit.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 import { failureReason } from '../session/refusals.ts'
@@ -216,7 +217,7 @@ export class PersistentSubscriptions implements Subscriptions {
     if (options.qos > 0 && getsRetained(request, false)) {
       const entry = this.#filters.get(filter)!
       entry.state = 'checking'
-      if (await this.#sender.retained!.matchesNothing(filter)) outcome.matchesNoRetained = true
+      if (await matchesNothing(this.#sender.retained!, filter)) outcome.matchesNoRetained = true
       else this.#locate(place)
       if (!outcome.matchesNoRetained) this.#storeIfChecking(filter, entry)
       else if (entry.state === 'checking') entry.state = 'resumed'
@@ -245,8 +246,7 @@ export class PersistentSubscriptions implements Subscriptions {
    * that are handled together had all arrived before the first one's lookup, so they share it.
    */
   #locate(place: Place | undefined): void {
-    if (place === undefined || place.isLookedUp) return
-    place.isLookedUp = true
+    if (place === undefined || place.earlierUpTo !== null) return
     const { order } = this.#sender.retained!
     if (!this.#hasSubscribed) return order.locate(place, this.#owner.tailAtAttach ?? 0)
     const lookup = this.#lookup ?? this.#beginLookup()

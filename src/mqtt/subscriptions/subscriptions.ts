@@ -1,7 +1,7 @@
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import { isShared } from '../../domain/topic.ts'
 import type { TenantQuotaUsage } from '../../tenant/index.ts'
-import type { Place } from '../outbound/send-order.ts'
+import type { Place } from '../outbound/place.ts'
 import type { FilterOutcome, FilterRequest } from '../session/effects.ts'
 
 export interface Subscribed {

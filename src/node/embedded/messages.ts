@@ -158,7 +158,7 @@ export class EmbeddedMessages {
     let liveTimestamps: LiveTopics | null = new LiveTopics()
     const subscriber = new InternalSubscriber((message) => {
       if (!this.#path.router.topics.states.isActive(tenant)) return
-      liveTimestamps?.note(message.topic, message.timestamp)
+      liveTimestamps?.note(message.topic, { timestamp: message.timestamp })
       void deliver(message)
     })
     const unsubscribe = () => {
@@ -174,7 +174,7 @@ export class EmbeddedMessages {
       )
       for await (const message of this.#retained(tenant, filter, liveTimestamps)) {
         table.broadcasts?.catchUp(tenant, subscriber)
-        if ((liveTimestamps.get(message.topic) ?? 0) < message.timestamp) void deliver(message)
+        if (liveTimestamps.timestampOf(message.topic) < message.timestamp) void deliver(message)
       }
     } catch (error) {
       unsubscribe()

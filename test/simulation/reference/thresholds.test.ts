@@ -64,7 +64,7 @@ test('the broker follows the values until they are restored, and counts its cros
   onTestFinished(restore)
   const before = crossings().liveTopicsMax!
   const topics = new LiveTopics()
-  expect([topics.note('a', 1), topics.note('b', 2)]).toEqual([null, 'a'])
+  expect([topics.note('a', { timestamp: 1 }), topics.note('b', { timestamp: 2 })]).toEqual([null, 'a'])
   expect(crossings().liveTopicsMax).toBe(before + 1)
   expect(currentBroadcastSizes().slice).toBe(2)
   restore()

@@ -277,7 +277,7 @@ const INBOUND: readonly Mutation[] = [
 const RETAINED: readonly Mutation[] = [
   {
     file: 'mqtt/outbound/retained-stream.ts',
-    before: 'const qos = Math.min(message.qos, job.options.qos) as QoS',
+    before: 'const qos = Math.min(message.qos, scan.options.qos) as QoS',
     after: 'const qos = message.qos',
     caughtBy: 'a retained message comes with the lower of its QoS and the granted one',
   },

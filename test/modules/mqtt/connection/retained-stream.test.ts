@@ -1,7 +1,8 @@
-import { describe, expect, test, vi } from 'vitest'
+import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
 import type { FeedEntry, Insert } from '../../../../src/inbox/index.ts'
 import { HOLD_MS_MAX } from '../../../../src/mqtt/outbound/send-order.ts'
+import { useThresholds } from '../../../simulation/reference/thresholds.ts'
 import { messageOf } from '../session/values.ts'
 import { type Client, Harness, type HarnessOptions } from './harness.ts'
 
@@ -96,6 +97,14 @@ describe('retained messages of a new subscription', () => {
     }
   })
 
+  test('schedule no more work in each turn while the client keeps acknowledging', async () => {
+    const harness = await setup(200)
+    const client = await harness.connect({ properties: { receiveMaximum: 1 } })
+    await subscribe(client, 'r/#', 1)
+    for (let i = 0; i < 12; i++) client.ack('puback', (await client.expect('publish')).packetId)
+    expect(process.getActiveResourcesInfo().filter((name) => name === 'Immediate').length).toBeLessThan(10)
+  })
+
   test('wait while the client does not read, and nothing piles up', async () => {
     const harness = await setup(0, { options: { outputBytesPerConnectionMax: 64 * 1024 } })
     for (let i = 0; i < 1000; i++) {
@@ -152,6 +161,26 @@ describe('retained messages of a new subscription', () => {
     await subscribe(client, 'r/#')
     await harness.settle()
     expect(client.payloads()).toEqual(olds(3))
+  })
+
+  test('are skipped although more live topics than are tracked have followed the read of their page', async () => {
+    onTestFinished(useThresholds({ liveTopicsMax: 2 }))
+    const harness = await setup(200)
+    const [client, publisher] = [await harness.connect({ properties: { receiveMaximum: 1 } }), await harness.connect()]
+    await subscribe(client, '#', 1)
+    const { packetId } = await client.expect('publish')
+    for (const topic of ['r/199', 'a', 'b', 'c']) publisher.publish(topic, topic)
+    await outwait(harness)
+    await harness.settle()
+    expect(client.payloads()).toEqual(['r/199', 'a', 'b', 'c'])
+    client.ack('puback', packetId)
+    for (const old of olds(198, 1)) {
+      const { payload, packetId } = await client.expect('publish')
+      expect(String(payload)).toBe(old)
+      client.ack('puback', packetId)
+    }
+    await harness.settle()
+    expect(client.payloads()).toEqual([])
   })
 
   test.each([0, 1] as const)(

@@ -4,18 +4,23 @@ import { BrokerError } from '../../../../src/base/errors.ts'
 import { DEFAULT_TENANT } from '../../../../src/domain/ids.ts'
 import { thresholds } from '../../../../src/domain/thresholds.ts'
 import type { Unsubscribe } from '../../../../src/mqtt/codec/index.ts'
+import { type Live, UNQUEUED } from '../../../../src/mqtt/outbound/place.ts'
 import {
   HOLD_MS_MAX,
   HOLD_TOTAL_MS_MAX,
   OTHERS_HOLD_MS_MAX,
   SendOrder,
-  UNQUEUED,
 } from '../../../../src/mqtt/outbound/send-order.ts'
 import { unlimitedAccount } from '../memory/accounts.ts'
+import { messageOf } from '../session/values.ts'
 import { Harness, type HarnessOptions } from './harness.ts'
 import { holdRoutes, subscribeOf } from './held-routes.ts'
 
 const UNSUBSCRIBE: Unsubscribe = { type: 'unsubscribe', packetId: 9, filters: ['a'], properties: {} }
+
+function liveOf(topic: string, sequence: number): Live {
+  return { topic, timestamp: 2, publisher: 'p', subscriptionIds: [], sequence }
+}
 
 async function start(options: HarnessOptions = {}) {
   const harness = await new Harness(options).start()
@@ -276,7 +281,7 @@ test.each([
   order.locate(place, 0)
   order.acknowledge(place)
   let isSent = false
-  order.hold({ topic: 'a', timestamp: 1, sequence: UNQUEUED }, place.number, 0, () => (isSent = true))
+  order.hold(liveOf('a', UNQUEUED), 0, () => (isSent = true))
   order.retainedSent += count
   await harness.run(ms - 1)
   expect(isSent).toBe(false)
@@ -288,14 +293,14 @@ test('a SUBSCRIBE that finishes before its lookup still stands between the earli
   const { harness } = await start()
   const order = new SendOrder(harness.clock, 1_000, unlimitedAccount(), () => false)
   const place = order.begin(false)
-  order.addFilter(place, 'a')
+  order.addFilter(place, '+')
   order.acknowledge(place)
   order.finish(place)
-  const earlier = order.position({ topic: 'a', timestamp: 1, sequence: 7 })
+  expect(order.passes(liveOf('earlier', 7))).toBe(true)
   order.locate(place, 7)
-  const later = order.position({ topic: 'a', timestamp: 2, sequence: 8 })
-  expect(earlier).toBeLessThan(place.number)
-  expect([later >= place.number, order.isClosed(later)]).toEqual([true, false])
+  expect(order.passes(liveOf('later', 8))).toBe(true)
+  const isOvertaken = (topic: string) => order.sent.supersedes(messageOf({ topic, timestamp: 1 }), place, 0)
+  expect([isOvertaken('earlier'), isOvertaken('later')]).toEqual([false, true])
 })
 
 test('below the limit in bytes, the retained message still comes first', async () => {
