@@ -58,9 +58,12 @@ export class LargePackets {
 
   #awaitTurn(allow: () => void): void {
     const resume = this.#reads.stopForMemory()
-    this.#memory.budget.turns.wait(this.#memory, () => {
+    const { turns } = this.#memory.budget
+    const start = (): void => {
       allow()
       resume()
-    })
+    }
+    // A paused client keeps its input, so its own turn would end only by its time limit.
+    turns.wait(this.#memory, start, () => !turns.isTurnOf(this.#memory))
   }
 }

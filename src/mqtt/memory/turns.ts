@@ -47,6 +47,10 @@ export class Turns {
     this.released()
   }
 
+  isTurnOf(account: Account): boolean {
+    return this.#lines.get(account.tenant)?.current === account
+  }
+
   /** Called when memory has been released, and periodically. */
   released(): void {
     if (this.#lines.size === 0 || this.#isReviewDue) return

@@ -152,6 +152,20 @@ describe('while memory is short', () => {
     await client.expect('puback')
   })
 
+  test('a client that sends one large packet after another does not wait for its own turn', async () => {
+    const harness = await start(4 * MIB)
+    await makeShort(harness)
+    const client = await harness.connect()
+    const packetOf = () => encodePacket(client.publishOf('upload', Buffer.alloc(600 * KIB), { qos: 1 }), 5)
+    const stream = Buffer.concat(upTo(4).map(packetOf))
+    for (let at = 0; at < stream.length; at += 500 * KIB) {
+      client.transport.send(stream.subarray(at, at + 500 * KIB))
+      await harness.settle()
+    }
+    await harness.pass(250)
+    expect(client.arrived()).toHaveLength(4)
+  })
+
   test('a large request needs one turn to be read and decoded', async () => {
     const harness = await start(2 * MIB)
     await makeShort(harness)
