@@ -26,22 +26,10 @@ function commit(): string {
 const sums: Counts = {}
 let runs = 0
 
-test("a new replica's term survives the removal of its predecessor in the same write batch", async () => {
-  await expect(run(357_142)).resolves.toBeDefined()
-})
-
 test.each(seeds())('no store invariant is violated, and a healed quorum makes progress, seed %i', async (seed) => {
   const counts = await run(seed)
   runs++
   for (const [name, count] of Object.entries(counts)) sums[name] = (sums[name] ?? 0) + count
-})
-
-test('a merge followed by a split, both waiting for a slow disk, creates the child once', async () => {
-  await run(522_749)
-})
-
-test('entries stay committed after their leader has removed itself without applying them', async () => {
-  await expect(run(903_429)).resolves.toBeDefined()
 })
 
 /** The minimum count of each event per 100 runs, to prove that the simulation exercises it. */

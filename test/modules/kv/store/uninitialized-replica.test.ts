@@ -11,7 +11,7 @@ import { SimulatedCluster } from '../../../simulation/simulator/cluster.ts'
 import { World } from '../../../simulation/simulator/world.ts'
 import { WatchedEngine } from '../../../simulation/stores/watched-engine.ts'
 import { bytes, Toy, ToyObserver } from '../toy.ts'
-import { setup } from './merge-setup.ts'
+import { converged, LEFT, RIGHT, setup } from './merge-setup.ts'
 
 test('a partial snapshot is cleared at startup, except for keys that another range now owns', async () => {
   const { world, cluster, append, read } = setup({ stores: ['s1'] })
@@ -139,4 +139,48 @@ test('a snapshot that is cancelled during its final write is installed, and surv
   cluster.crash('s2')
   cluster.start('s2')
   expect((cluster.observer('s2') as ToyObserver).state.get('ka')).toBe('x')
+})
+
+test("a new replica's term survives the removal of its predecessor in the same write batch", async () => {
+  const { world, cluster, append } = setup({ splits: [] })
+  await world.resolve(append('a', 'x'))
+  for (const store of ['s1', 's2']) cluster.crash(store)
+  await world.run(1_000)
+  const { descriptor } = cluster.store('s3').ranges()[0]!
+  const replicas = descriptor.replicas.map((each) =>
+    each.store === 's3' ? { store: 's3', replica: 9, role: 'learner' as const } : each,
+  )
+  const replaced: Packet = {
+    type: 'descriptor',
+    descriptor: { ...descriptor, replicas, epoch: { ...descriptor.epoch, confVersion: 5 } },
+  }
+  const message = { type: 'heartbeat', from: 1, to: 9, term: 50, commit: 0, round: 0, quiesce: false } as const
+  // The first packet removes the old replica, and the second creates the new one.
+  cluster.store('s3').receive('s1', [replaced, replaced, { type: 'raft', range: LEFT, message }])
+  await world.run(1_000)
+  expect(RangeLog.open(cluster.engine('s3'), LEFT)?.hardState.term).toBe(50)
+})
+
+test('a merge followed by a split, both waiting for a slow disk, creates the child once', async () => {
+  const held = setup()
+  const { world, cluster, append, lead, merge, ranges, observed } = held
+  await world.resolve(Promise.all([append('a', 'x'), append('z', 'x')]))
+  for (const range of [LEFT, RIGHT]) await lead(range, 's1')
+  const merged = merge()
+  await world.runUntil(() => ranges('s1').length === 1)
+  cluster.engine('s3').hang()
+  await world.resolve(merged)
+  await world.resolve(cluster.store('s1').split('inbox', bytes('kt')))
+  await world.resolve(append('z', 'y'))
+  // On the disk of s3, the left range ends before the child's keys, and it does so again after the split.
+  expect(ranges('s3')).toContain('inbox-1 [, km)')
+  const child = cluster
+    .store('s1')
+    .ranges()
+    .find(({ descriptor }) => descriptor.id !== LEFT)!
+  cluster.store('s3').receive('s1', [{ type: 'descriptor', descriptor: child.descriptor }])
+  await world.run(100)
+  cluster.engine('s3').resume()
+  await converged(held)
+  expect([ranges('s3'), observed('s3').get('kz'), cluster.health()]).toEqual([ranges('s1'), 'x y', []])
 })
