@@ -1,4 +1,4 @@
-import { createHash } from 'node:crypto'
+import { createHash, type Hash } from 'node:crypto'
 import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import { BrokerError } from '../../../src/base/errors.ts'
 import { ChangeFilter } from '../../../src/features/rules/change-filter.ts'
@@ -139,12 +139,17 @@ describe('with a publisher on each of two nodes', () => {
     expect(got).toEqual(['last', 'will', 'held', 'plain'])
   })
 
-  test('a stored value has the text `+inputs` in its digest, so that no value of 0.4.0 is trusted', async () => {
-    const { a, send } = await start()
-    const hashed = vi.spyOn(Object.getPrototypeOf(createHash('sha256')), 'update')
-    await send(a, 'ON')
-    const texts = hashed.mock.calls.flat()
-    hashed.mockRestore()
-    expect(texts).toContainEqual(expect.stringContaining('+inputs\0'))
+  test('no value of 0.4.0, whose digests lack the text `+inputs`, is trusted', async () => {
+    const { got, a, send } = await start()
+    const prototype: Hash = Object.getPrototypeOf(createHash('sha256'))
+    const { update } = prototype
+    const asEarlierRelease = vi.spyOn(prototype, 'update').mockImplementation(function (this: Hash, data, encoding) {
+      return update.call(this, typeof data === 'string' ? data.replace('+inputs\0', '\0') : data, encoding)
+    })
+    for (let i = 0; i < 2; i++) await send(a, 'ON')
+    expect(got).toEqual(['ON'])
+    asEarlierRelease.mockRestore()
+    for (let i = 0; i < 2; i++) await send(a, 'ON')
+    expect(got).toEqual(['ON', 'ON'])
   })
 })
