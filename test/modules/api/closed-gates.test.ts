@@ -1,5 +1,6 @@
-import { expect, onTestFinished, test } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { ALL_GATES, NOT_FORMED } from '../../../src/cluster/feature-gates.ts'
+import { MetaSettings } from '../../../src/kv/controller/meta-settings.ts'
 import { startBroker } from '../../support/broker.ts'
 import { gatesOfRelease } from '../../support/released-gates.ts'
 
@@ -27,6 +28,9 @@ test('a node refuses each request that needs a formed cluster until all baseline
   const declared = ALL_GATES as string[]
   const all = declared.splice(0, declared.length, ...gatesOfRelease('0.2.0-early'))
   onTestFinished(() => void declared.splice(0, declared.length, ...all))
+  // Start-up and each request would wait in real time for gates that never open.
+  const waits = vi.spyOn(MetaSettings.prototype, 'until').mockResolvedValue()
+  onTestFinished(() => waits.mockRestore())
   const broker = await startBroker({ set: [`api.tokens.ops.token=${TOKEN}`, 'api.tokens.ops.role=admin'] })
   onTestFinished(() => broker.stop())
   const call = async (operation: string, body?: object): Promise<string> => {

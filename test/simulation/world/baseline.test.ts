@@ -108,7 +108,7 @@ test('a node has no links to an older release in either direction, until that no
     expect(reasonsOf(machine)).toContainEqual(expect.stringMatching(notice))
     expect(log.mock.calls.filter(([, name, , text]) => name === machine.name && notice.test(text))).toHaveLength(1)
   }
-  await expect(it.world.resolve(first.node!.broker!.cluster.nodes.status(old.hostId))).rejects.toThrow('before 0.8.0')
+  await expect(it.world.resolve(first.node!.broker!.nodeClient.status(old.hostId))).rejects.toThrow('before 0.8.0')
 
   it.kill(old)
   old.version = '0.8.0'
