@@ -11,7 +11,7 @@ import { overflowNotices, type QueueFacts } from './queues.ts'
 import type { DoctorReport, ExaminedNode } from './report.ts'
 
 /** Time limit of each node's response. It exceeds that of the node's probes. */
-export const EXAMINE_MS_MAX = 15_000
+export const EXAMINE_MS_MAX = 20_000
 
 const BETWEEN_NODES = { access: 'node', idempotent: true, deadlineMs: EXAMINE_MS_MAX } as const
 

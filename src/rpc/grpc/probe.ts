@@ -16,7 +16,7 @@ export interface ProbeOptions extends ProtectionSettings {
   tls: TlsOptions | null
   /** The member that gossip lists at this address, and the protections that it announces. */
   member?: { id: NodeId; announced: readonly string[] } | undefined
-  /** The time limit of the whole probe. Default: 2 s. */
+  /** The time limit of the whole probe. Default: 4 s. */
   timeoutMs?: number | undefined
 }
 
@@ -30,7 +30,8 @@ export interface ProbeResult {
   message: string
 }
 
-const TIMEOUT_MS = 2_000
+/** A probe takes four round trips: TCP, TLS and two calls. Like the handshake of a Raft link, it allows 1 s for each. */
+const TIMEOUT_MS = 4_000
 const DEFAULT_PORT = 7947
 /** A node authenticates a call before it looks up the method, so the method need not exist. */
 const PATH = '/flockmq.Probe/Handshake'

@@ -60,7 +60,7 @@ export function memberTargets(members: readonly Member[]): Target[] {
   return [...nodes, ...workers]
 }
 
-/** Takes at most 13 s: the lookup, {@link BEGIN_MS_MAX}, and two attempts of two probes of 2 s. */
+/** Takes at most 17 s: the lookup, {@link BEGIN_MS_MAX}, and two attempts of a gossip probe of 2 s and an RPC probe of 4 s. */
 export async function checkPorts(options: PortOptions): Promise<PortCheck[]> {
   const { seeds, unresolved } = await findSeeds(options)
   const targets = [...options.members, ...seeds]

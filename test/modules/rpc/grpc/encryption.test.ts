@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { connect as connectHttp2 } from 'node:http2'
 import { type AddressInfo, connect, createServer, type Server } from 'node:net'
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls'
-import { afterAll, describe, expect, onTestFinished, test } from 'vitest'
+import { afterAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { systemClock, systemRandom } from '../../../../src/base/time/clock.ts'
 import type { Member } from '../../../../src/cluster/member-list.ts'
 import type { NodeId } from '../../../../src/domain/ids.ts'
@@ -227,6 +227,14 @@ describe('a probe', () => {
     const { address } = await start('a', settings)
     const message = expect.stringContaining(address)
     expect(await probe(address, options)).toEqual({ outcome, protection, node: protection && 'a', message })
+  })
+
+  test('has time for its four round trips at 600 ms each', async () => {
+    const { address } = await start('a')
+    const limit = vi.spyOn(AbortSignal, 'timeout').mockReturnValueOnce(new AbortController().signal)
+    onTestFinished(() => limit.mockRestore())
+    expect(await probe(address, { timeoutMs: undefined })).toMatchObject({ outcome: 'ok' })
+    expect(limit.mock.calls[0]![0]).toBeGreaterThan(4 * 600)
   })
 
   test('tells a silent port from a closed one', async () => {
