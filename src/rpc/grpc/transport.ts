@@ -43,13 +43,14 @@ class ClientWire implements DialledWire {
   readonly #client: Client
   readonly #call: ClientDuplexStream<Buffer, Buffer>
   readonly #events: DialEvents
-  #socket: Socket | null = null
+  /** One for each address of the peer's name that has accepted a connection. gRPC uses one, and may leave the others open. */
+  readonly #sockets: Socket[] = []
   #open = true
   #isConnected = false
 
   constructor({ node, address }: DialTarget, dialer: Dialer, events: DialEvents) {
     const onSocket = (socket: Socket): void => {
-      this.#socket = socket
+      this.#sockets.push(socket)
       if (!this.#open) socket.destroy()
     }
     // The link's handshake has a time limit for each step. The round trips of TCP and TLS are therefore a step of their own.
@@ -85,11 +86,11 @@ class ClientWire implements DialledWire {
     this.#open = false
     this.#call.cancel()
     this.#client.close()
-    this.#socket?.destroy()
+    for (const socket of this.#sockets) socket.destroy()
   }
 
   reset(): void {
-    if (this.#open && this.#socket?.writable) this.#socket.on('error', () => {}).resetAndDestroy()
+    for (const socket of this.#sockets) if (this.#open && socket.writable) socket.resetAndDestroy()
     this.close()
   }
 

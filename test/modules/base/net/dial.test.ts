@@ -51,10 +51,10 @@ beforeEach(() => void Object.assign(network, { addresses: ['127.0.0.1'], silent:
 const NEVER = new AbortController().signal
 const NO_TLS = { ca: null, cert: null, key: null, serverName: null, verify: true }
 
-async function listen(server: Server): Promise<number> {
+async function listen(server: Server, host = '127.0.0.1', port = 0): Promise<number> {
   const sockets: Socket[] = []
   server.on('connection', (socket) => sockets.push(socket.on('error', () => {})))
-  await once(server.listen(0, '127.0.0.1'), 'listening')
+  await once(server.listen(port, host), 'listening')
   onTestFinished(() => {
     server.close()
     for (const socket of sockets) socket.destroy()
@@ -150,6 +150,20 @@ test("a link between nodes uses the node's resolver, and its handshake begins on
   await link(address, [], plain)
   await link(address, ['secret'], secured)
   expect([plain, secured].map(({ mock }) => mock.calls.length)).toEqual([1, 0])
+})
+
+test('closing a link closes its connections to all addresses of the peer', async () => {
+  network.addresses = ['127.0.0.1', '127.0.0.2']
+  const open = new Set<Socket>()
+  const silent = () => createServer((socket) => open.add(socket.resume().on('close', () => open.delete(socket))))
+  const port = await listen(silent())
+  await listen(silent(), '127.0.0.2', port)
+  const target = { node: 'peer' as NodeId, address: `localhost:${port}`, kind: 'raft' } as const
+  const transport = new GrpcTransport(new Dialer({ secrets: ['secret'], tls: null }))
+  const wire = transport.dial(target, { connected() {}, packet() {}, closed() {} })
+  await until(() => expect([...open].filter(({ bytesRead }) => bytesRead > 0)).toHaveLength(2))
+  wire.close()
+  await until(() => expect(open.size).toBe(0))
 })
 
 describe('tls.serverName', () => {
