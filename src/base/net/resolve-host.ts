@@ -8,12 +8,14 @@ import { isIP } from 'node:net'
 import { evictOldest } from '../collections/bounded-map.ts'
 import { readRegularFile } from '../io/bounded-read.ts'
 
-const HOSTS_FILE = '/etc/hosts'
+const IS_WINDOWS = process.platform === 'win32'
+/** On Windows, `/etc/hosts` would name a file that any user can create. */
+const HOSTS_FILE = IS_WINDOWS ? 'C:/Windows/System32/drivers/etc/hosts' : '/etc/hosts'
 /** A larger hosts file is left to the system's resolver. */
 const HOSTS_BYTES_MAX = 256 * 1024
 const UNANSWERED_MAX = 4096
 /** As in `net.connect`, an address family that this host lacks is not queried. */
-const HINTS = process.platform === 'win32' ? 0 : ADDRCONFIG
+const HINTS = IS_WINDOWS ? 0 : ADDRCONFIG
 
 /** The lookups in flight. Callers share them, because a lookup cannot be cancelled, and retries would pile up. */
 const pending = new Map<string, Promise<string[]>>()

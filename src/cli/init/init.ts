@@ -1,11 +1,11 @@
 import { randomBytes } from 'node:crypto'
+import { lookup } from 'node:dns/promises'
 import { hostname, networkInterfaces } from 'node:os'
 import { join, resolve, sep } from 'node:path'
 import { checkFirstUser } from '../../auth/builtin/first-user.ts'
 import { generateSecret } from '../../auth/generated-secret.ts'
 import { hashPassword } from '../../auth/password.ts'
 import { makeStdoutPrivate } from '../../base/io/private-files.ts'
-import { resolveHost } from '../../base/net/resolve-host.ts'
 import { systemClock, within } from '../../base/time/clock.ts'
 import { addressOf, parseEndpoint } from '../../cluster/underlay/shell/addresses.ts'
 import type { FlagsOf } from '../../command/commander.ts'
@@ -119,8 +119,9 @@ export function checkedDataPath(directory: string, given: string | undefined): s
 function resolveHosts(nodes: readonly Endpoint[]): Promise<{ host: string; ips: string[] }[]> {
   return Promise.all(
     [...new Set(nodes.map(({ host }) => host))].map(async (host) => {
-      const found = await within(systemClock, LOOKUP_MS_MAX, resolveHost(host)).catch(() => null)
-      return { host, ips: found?.flatMap((ip) => canonicalHost(ip) ?? []) ?? [] }
+      // `resolveHost` would omit an address family that the nodes have, but this machine lacks.
+      const found = await within(systemClock, LOOKUP_MS_MAX, lookup(host, { all: true })).catch(() => null)
+      return { host, ips: found?.flatMap(({ address }) => canonicalHost(address) ?? []) ?? [] }
     }),
   )
 }

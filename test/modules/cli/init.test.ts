@@ -20,8 +20,11 @@ import { until } from '../../support/wait.ts'
 import { endAll, runCli } from './run-cli.ts'
 import { flockmqOnPath, spawnShell } from './shell.ts'
 
-// The made-up host names of these tests must not reach a DNS server.
-vi.mock(import('../../../src/base/net/resolve-host.ts'), () => ({ resolveHost: async () => ['127.0.0.1'] }))
+// The made-up host names of these tests must not reach a DNS server. The machine is one without IPv6.
+vi.mock('node:dns/promises', () => ({
+  lookup: async (name: string, { hints }: { hints?: number }) =>
+    name === 'dual' && !hints ? [{ address: '127.0.0.1' }, { address: '2001:db8::1' }] : [{ address: '127.0.0.1' }],
+}))
 
 const root = mkdtempSync(join(tmpdir(), 'flockmq-init-'))
 afterEach(endAll)
@@ -82,6 +85,12 @@ test('the first start creates the role device, which allows only the topics of i
   await creation.start(30_000).finally(() => creation.stop())
   const { rules } = decodeRole(records.get({ table: 'roles', tenant: 'default', name: 'device' })!)
   expect(formatRuleLines(rules)).toEqual(['allow publish devices/%u/#', 'allow subscribe commands/%u/#'])
+})
+
+test("the nodes' certificate has their IPv6 addresses, even if this machine has none", async () => {
+  const directory = mkdtempSync(join(root, 'families-'))
+  await run(directory, { cluster: ['dual,other:7000'] })
+  expect(new X509Certificate(readFileSync(join(directory, 'tls-cert.pem'))).checkIP('2001:db8::1')).toBeDefined()
 })
 
 test('a single node gets a cluster secret outside its data directory', async () => {
