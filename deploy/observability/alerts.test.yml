@@ -57,6 +57,7 @@ tests:
       - { series: 'flockmq_connector_backlog_limit_messages{instance="a", tenant="t", connector="c"}', values: 1000x120 }
       - { series: 'flockmq_connector_backlog_readable{instance="a", tenant="t", connector="c"}', values: 1x120 }
       - { series: 'flockmq_connector_dead_letters_total{instance="b", tenant="t", connector="c", partition="0"}', values: 3x120 }
+      - { series: 'flockmq_connector_inbound_refused{instance="b", tenant="t", connector="c", partition="0"}', values: 0x120 }
       - { series: 'flockmq_stream_failed_total{instance="a", tenant="t", stream="s", reason="quota"}', values: 3x120 }
       - { series: 'flockmq_queue_refusing{instance="a", tenant="t", kind="group", queue="g"}', values: 0x120 }
       - { series: 'flockmq_queue_stuck{instance="a", tenant="t", kind="group", queue="g"}', values: 0x120 }
@@ -312,6 +313,7 @@ tests:
       - { series: 'flockmq_stream_failed_total{instance="a", tenant="t", stream="s", reason="quota"}', values: 0+1x120 }
       - { series: 'flockmq_stream_reader_missed_total{instance="a", tenant="t", stream="s"}', values: 0+1x120 }
       - { series: 'flockmq_connector_backlog_readable{instance="a", tenant="t", connector="d"}', values: 0x120 }
+      - { series: 'flockmq_connector_inbound_refused{instance="b", tenant="t", connector="d", partition="0"}', values: 1x120 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 2h
@@ -358,6 +360,7 @@ tests:
           - { labels: '{alertname="FlockmqCertificateReloadFailed"}', value: 1 }
           - { labels: '{alertname="FlockmqTenantAtLimit"}', value: 1 }
           - { labels: '{alertname="FlockmqConnectorDown"}', value: 1 }
+          - { labels: '{alertname="FlockmqConnectorInboundRefused"}', value: 1 }
           - { labels: '{alertname="FlockmqConnectorStalled"}', value: 1 }
           - { labels: '{alertname="FlockmqConnectorBacklogFull"}', value: 1 }
           - { labels: '{alertname="FlockmqConnectorBacklogUnknown"}', value: 1 }

@@ -327,6 +327,13 @@ groups:
         annotations:
           summary: Connector {{ $labels.connector }} of tenant {{ $labels.tenant }} is not delivering
           do: '`flockmq connectors show` has the last error. Outbound messages are queued meanwhile.'
+      - alert: FlockmqConnectorInboundRefused
+        expr: max by (tenant, connector) (flockmq_connector_inbound_refused) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The external system refuses an inbound rule of connector {{ $labels.connector }} of tenant {{ $labels.tenant }}
+          do: '`flockmq connectors show` names the filter or topic. Allow it in the external system, or remove the rule.'
       - alert: FlockmqConnectorStalled
         # The connection state is ignored, because the external system can stay connected and stop acknowledging.
         expr: >-

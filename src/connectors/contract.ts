@@ -236,6 +236,8 @@ export interface OpenContext<Definition extends ConnectorDefinition = ConnectorD
   readAhead(): OutboundMessage[]
   /** Logs a problem that does not stop the connection, and shows it as the partition's last error. */
   warn(message: string, problem: string): void
+  /** Reports which inbound filters or topics the remote system refuses now, and why. Null if it refuses none. */
+  refused(problem: string | null): void
 }
 
 export interface SendLimits {
@@ -371,6 +373,8 @@ export interface PartitionStatus {
   /** When the state last changed, in milliseconds since 1970. */
   sinceMs: number
   lastError: { message: string; timeMs: number } | null
+  /** Which inbound filters or topics the remote system refuses on the current connection, and why. */
+  refusal: string | null
   /** This counter and those below restart at 0 whenever the connector partition is started on a node. */
   sent: number
   received: number

@@ -111,9 +111,8 @@ async function startReading(client: KafkaClient, context: OpenContext<KafkaDefin
       consumer = startConsumer(client, context, usable)
       consumed = usable.length
     }
-    if (usable.length === latest.length) return null
-    context.warn('Cannot read Kafka topic: retrying', problemsOf(latest))
-    return definition.retry.delayMsMax
+    context.refused(problemsOf(latest) || null)
+    return usable.length === latest.length ? null : definition.retry.delayMsMax
   }
   const checks = new BackgroundTask(
     clock,

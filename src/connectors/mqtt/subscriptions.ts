@@ -30,7 +30,7 @@ const subscribed = new Map<string, readonly string[]>()
  */
 export async function synchronizeSubscriptions(
   client: MqttClient,
-  { connector, clock, warn }: OpenContext<MqttDefinition>,
+  { connector, clock, refused }: OpenContext<MqttDefinition>,
 ): Promise<void> {
   const { id, definition } = connector
   const bytesMax = Math.min(client.limits.maximumPacketBytes, definition.packetBytesMax ?? Infinity)
@@ -57,10 +57,13 @@ export async function synchronizeSubscriptions(
       }
     }
     missing = [...refusals.keys()]
-    if (missing.length === 0) return null
+    if (missing.length === 0) {
+      refused(null)
+      return null
+    }
     const problem = `The remote broker refused the subscription to ${[...refusals.values()].join('; ')}`
     if (missing.length === rules.size && definition.out.length === 0) throw new BrokerError('UNAVAILABLE', problem)
-    warn('Remote broker refused a subscription: retrying', problem)
+    refused(problem)
     return definition.retry.delayMsMax
   }
   // Subscribe to the new filters before unsubscribing from the old ones, so that a topic matched by both misses no

@@ -178,6 +178,9 @@ class Runner implements PartitionRunner {
         readAhead: () => sender.readAhead(),
         sessionOpened: (clientId, isResumed) => this.#session.opened(clientId, isResumed),
         warn: (message, problem) => this.#status.warn(message, problem),
+        refused: (problem) => {
+          if (this.#attempt === attempt) this.#status.refused(problem)
+        },
       })
       if (this.#attempt !== attempt) return connection.close()
       this.#cancelTimer()
@@ -196,6 +199,7 @@ class Runner implements PartitionRunner {
   #disconnect(): void {
     const attempt = this.#attempt
     this.#attempt = null
+    this.#status.refused(null)
     this.#cancelTimer?.()
     this.#ownership?.opened?.sender.detach()
     if (attempt?.connection) attempt.connection.close()

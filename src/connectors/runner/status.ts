@@ -32,6 +32,7 @@ export class StatusRecorder {
       state: 'starting',
       sinceMs: this.#nowMs(),
       lastError: null,
+      refusal: null,
       sent: 0,
       received: 0,
       deadLetters: 0,
@@ -52,6 +53,12 @@ export class StatusRecorder {
     const text = maskSecrets(this.#definition, problem).slice(0, ERROR_LENGTH_MAX)
     this.current.lastError = { message: text, timeMs: this.#nowMs() }
     this.#log('warn', { ...fields, problem: text }, message)
+  }
+
+  /** Records which inbound rules the remote system refuses now. A refusal is also the last error. */
+  refused(problem: string | null): void {
+    if (problem !== null) this.warn('Inbound connector rule refused: retrying', problem)
+    this.current.refusal = problem === null ? null : this.current.lastError!.message
   }
 
   #log(level: 'info' | 'warn', fields: object, message: string): void {

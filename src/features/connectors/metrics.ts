@@ -84,6 +84,12 @@ function collectPartition(sink: MetricSink, status: PartitionStatus): void {
     connected,
     labels,
   )
+  sink.gauge(
+    'flockmq_connector_inbound_refused',
+    '1 while the external system refuses the filter or topic of an `in` rule.',
+    status.refusal === null ? 0 : 1,
+    labels,
+  )
   sink.counter(
     'flockmq_connector_sent_total',
     'Messages that the external system has acknowledged.',

@@ -89,6 +89,10 @@ const PROGRESS = {
       time: Type.String({ format: 'date-time' }),
     }),
   ),
+  refusal: orNull(
+    'string',
+    'Which filters or topics of `in` rules the external system refuses now, and why. The other rules continue. Escape it before display.',
+  ),
   sent: field('integer', 'Messages that the external system has acknowledged since the partition started on its node.'),
   received: field('integer', 'Messages received from the external system since the partition started on its node.'),
   deadLetters: field('integer', 'Messages that became dead letters since the partition started on its node.'),

@@ -57,6 +57,8 @@ export interface ConnectorPartition {
   retries: number
   /** The number of times that the remote broker no longer had a bridge's persistent session. */
   sessionsLost: number
+  /** Which inbound filters or topics the remote system refuses on the current connection, and why. Absent if none. */
+  refusal: string | null
 }
 
 /** A failure of a connector partition. */

@@ -27,13 +27,14 @@ export function ConnectorProblems({
   if (down.length === 0) return null
   return (
     <Notice tone="warn" title="Connectors are not delivering.">
-      {down.slice(0, LISTED_MAX).map(({ tenant: owner, name, state, backlog }) => (
+      {down.slice(0, LISTED_MAX).map(({ tenant: owner, name, state, backlog, refusal }) => (
         <p key={`${owner} ${name}`}>
           <a href={href(['connectors', name], { tenant: owner })}>
             <Text mono value={name} />
           </a>{' '}
           {withTenant && <Text value={`of ${owner}`} />} <State state={state} />{' '}
           {backlog !== null && `${plural(backlog.messages, 'message')} queued`}
+          {refusal && <Text value={` ${refusal}`} max={200} />}
         </p>
       ))}
       {down.length > LISTED_MAX && <p>Further connectors are not shown.</p>}

@@ -22,8 +22,8 @@ export function State({ state }: Pick<Connector, 'state'>): VNode {
   return <Badge tone={TONES[state]}>{state[0]!.toUpperCase() + state.slice(1)}</Badge>
 }
 
-export function isFailing({ state }: Connector): boolean {
-  return TONES[state] === 'bad' || TONES[state] === 'warn'
+export function isFailing({ state, refusal }: Connector): boolean {
+  return Boolean(refusal) || TONES[state] === 'bad' || TONES[state] === 'warn'
 }
 
 export function PauseButton({ connector, small = false }: { connector: Connector; small?: boolean }): VNode | null {

@@ -40,6 +40,7 @@ export function formatConnector(connector: ConnectorDetail, nowMs: number): stri
     ['connector', `${name} (${type}, tenant ${tenant})`],
     ['defined by', `${source === 'config' ? 'a configuration file' : 'the API'}, version ${version}`],
     ['state', state],
+    ...(connector.refusal ? [['refused', connector.refusal]] : []),
     [
       'backlog',
       backlog === null ? 'cannot be read; check `flockmq ranges`' : `${messages} (${formatBytes(backlog.bytes)})`,

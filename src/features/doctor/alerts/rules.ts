@@ -222,6 +222,12 @@ export const ALERT_RULES: Record<string, AlertRule> = {
     message:
       'Connector {connector} of tenant {tenant} is not delivering: `flockmq connectors show {connector} --tenant {tenant}` has its state and its last error',
   },
+  FlockmqConnectorInboundRefused: {
+    part: 'connectors',
+    when: gauge('connector_inbound_refused'),
+    message:
+      'The external system refuses an inbound rule of connector {connector} of tenant {tenant}: `flockmq connectors show {connector} --tenant {tenant}` names its filter or topic',
+  },
   FlockmqConnectorStalled: {
     part: 'connectors',
     isCritical: true,

@@ -199,6 +199,7 @@ export async function runConnector(
     lost,
     sessionOpened: () => {},
     warn: () => {},
+    refused: () => {},
     ...overrides,
   })
   await Promise.race([connection.send([outbound('out', 'x')]).then(done), failed]).finally(() => connection.close())

@@ -44,7 +44,7 @@ async function open(
   const received: InboundMessage[] = []
   const failures: string[] = []
   const rejected: string[] = []
-  const warnings: string[] = []
+  const refusals: (string | null)[] = []
   const connection = await kafkaDriver.open({
     ...contextOf(options, name),
     clock,
@@ -56,11 +56,12 @@ async function open(
     },
     reject: async (_message, reason) => void rejected.push(reason),
     lost: (error) => failures.push(error.message),
-    warn: (_message, problem) => void warnings.push(problem),
+    warn: () => {},
+    refused: (problem) => void refusals.push(problem),
   })
   onTestFinished(() => connection.close())
   const payloads = (): string[] => received.map(({ payload }) => Buffer.from(payload).toString())
-  return { connection, received, failures, rejected, warnings, payloads }
+  return { connection, received, failures, rejected, refusals, payloads }
 }
 
 async function createTopic(topic: string, partitions: number, configs: Record<string, string> = {}): Promise<void> {
@@ -347,15 +348,16 @@ describe.skipIf(skipsKafka())('the Kafka connector', () => {
       await produce('early', ['k:early'])
       const options = { createTopics: false, retry: { delayMsMax: 500 } }
       await expect(open({ ...options, in: [{ topic: 'late' }] })).rejects.toThrow('late: UNKNOWN_TOPIC_OR_PARTITION')
-      const { payloads, warnings, failures } = await open(
+      const { payloads, refusals, failures } = await open(
         { ...options, in: [{ topic: 'late' }, { topic: 'early' }] },
         'two',
       )
       await until(() => expect(payloads()).toEqual(['early']))
-      expect(warnings[0]).toBe('Cannot use Kafka topic late: UNKNOWN_TOPIC_OR_PARTITION')
+      expect(refusals[0]).toBe('Cannot use Kafka topic late: UNKNOWN_TOPIC_OR_PARTITION')
       await createTopic('late', 1)
       await produce('late', ['k:late'])
       await until(() => expect(payloads()).toContain('late'))
+      expect(refusals.at(-1)).toBeNull()
       expect(failures).toEqual([])
     })
 

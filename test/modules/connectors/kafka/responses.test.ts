@@ -31,6 +31,7 @@ async function sendWith(apiKey: number, respond: (socket: Socket, correlationId:
     lost: () => {},
     readAhead: () => [],
     sessionOpened: () => {},
+    refused: () => {},
     warn: () => {},
   })
   await connection.send([outbound('t', 'x')]).finally(() => connection.close())

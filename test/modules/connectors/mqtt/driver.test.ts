@@ -120,11 +120,13 @@ function bridge(input: object, id = `id${connectors++}`, clock: Clock = systemCl
   const receive = (message: InboundMessage) =>
     new Promise<void>((acknowledge) => received.push({ message, acknowledge }))
   const warnings: string[] = []
+  const refusals: (string | null)[] = []
+  const refused = (problem: string | null) => void refusals.push(problem)
   const discarded: string[] = []
   const discard = ({ topic }: { topic: string }, reason: string) => void discarded.push(`${topic} ${reason}`)
   const open = async (partition = 0) => {
     const warn = (_: string, problem: string) => void warnings.push(problem)
-    const reports = { reject: receive, discard, lost() {}, readAhead: () => [], sessionOpened() {}, warn }
+    const reports = { reject: receive, discard, lost() {}, readAhead: () => [], sessionOpened() {}, warn, refused }
     const connection = await mqttDriver.open({ ...context, partition, receive, ...reports })
     onTestFinished(() => connection.close())
     return connection
@@ -139,7 +141,7 @@ function bridge(input: object, id = `id${connectors++}`, clock: Clock = systemCl
     }
     return 'still retrying'
   }
-  return { id, received, warnings, discarded, open, deliver, test: () => mqttDriver.test(context) }
+  return { id, received, warnings, refusals, discarded, open, deliver, test: () => mqttDriver.test(context) }
 }
 
 function outbound(topic: string, more: Partial<Message> = {}): OutboundMessage {
@@ -434,9 +436,9 @@ describe('inbound', () => {
       const peer = await scriptedBroker(refusing(refused, code), version)
       const clock = new ManualClock()
       const rules = { out: [{ filter: 'up/#' }], in: [{ filter: 'old/#' }, { filter: 'down/#' }] }
-      const { open, received, warnings } = bridge({ url: peer.url, protocol, ...rules }, undefined, clock)
+      const { open, received, refusals } = bridge({ url: peer.url, protocol, ...rules }, undefined, clock)
       const connection = await open()
-      expect(warnings).toEqual([expect.stringMatching(/refused the subscription to "old\/#": [^;]*$/)])
+      expect(refusals).toEqual([expect.stringMatching(/refused the subscription to "old\/#": [^;]*$/)])
       peer.write(inbound(1, 'down/1'))
       expect(await connection.send([outbound('up/1')])).toEqual([null])
       expect(received.map(({ message }) => message.topic)).toEqual(['down/1'])
@@ -448,7 +450,7 @@ describe('inbound', () => {
       }
       const requested = peer.seen('subscribe').map(({ subscriptions }) => subscriptions.map(({ filter }) => filter))
       expect(requested).toEqual([['old/#', 'down/#'], ['old/#']])
-      expect([warnings.length, peer.seen('connect').length]).toEqual([1, 1])
+      expect([refusals.slice(1), peer.seen('connect').length]).toEqual([[null], 1])
     },
   )
 

@@ -86,6 +86,21 @@ test('a hung connection attempt and a hung batch time out', async () => {
   expect(runner.status().lastError?.message).toBe('The external system did not acknowledge a batch within 1000 ms')
 })
 
+test('a refused inbound rule is shown until it is accepted, or its connection ends', async () => {
+  const { driver, runner, after } = rig()
+  await after()
+  const { refused, lost } = driver.context
+  const shown = () => [runner.status().state, runner.status().refusal, runner.status().lastError?.message]
+  refused('no a/#')
+  expect(shown()).toEqual(['connected', 'no a/#', 'no a/#'])
+  refused(null)
+  expect(shown()).toEqual(['connected', null, 'no a/#'])
+  refused('no b/#')
+  lost(new Error('reset'))
+  refused('late')
+  expect(shown()).toEqual(['retrying', null, 'reset'])
+})
+
 test('the delay that the external system asks for is honoured', async () => {
   const { driver, after, add } = rig()
   add(1)

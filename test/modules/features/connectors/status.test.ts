@@ -7,6 +7,7 @@ import type { MetricLabels } from '../../../../src/base/metrics.ts'
 import type { Backlog, ConnectorControl, ConnectorView, PartitionStatus } from '../../../../src/connectors/contract.ts'
 import type { NodeId, TenantId } from '../../../../src/domain/ids.ts'
 import { BACKLOGS_MS_MAX } from '../../../../src/features/connectors/backlogs.ts'
+import { connectorProblems, formatConnectorProblems } from '../../../../src/features/connectors/cli/problems.ts'
 import { formatConnector, formatConnectors } from '../../../../src/features/connectors/cli/tables.ts'
 import { ConnectorAdmin } from '../../../../src/features/connectors/connector-admin.ts'
 import { ConnectorMetrics, POLL_MS } from '../../../../src/features/connectors/metrics.ts'
@@ -31,7 +32,7 @@ const VIEW: ConnectorView = {
 }
 
 function running(partition: number, changes: Partial<PartitionStatus> = {}): PartitionStatus {
-  const counters = { sent: 5, received: 0, deadLetters: 0, retries: 0, sessionsLost: 0 }
+  const counters = { sent: 5, received: 0, deadLetters: 0, retries: 0, sessionsLost: 0, refusal: null }
   return { tenant, name: 'hook', partition, state: 'connected', sinceMs: 0, lastError: null, ...counters, ...changes }
 }
 
@@ -132,6 +133,19 @@ describe('the status', () => {
     expect(formatConnector(shown, 0)).toMatch(/^sessions lost +3 /m)
     expect(formatConnectors({ connectors: [shown], silent: [] }, 0)).toContain('sessions lost: 3 ')
     expect(formatConnectors({ connectors: [{ ...shown, sessionsLost: 0 }], silent: [] }, 0)).not.toContain('lost')
+  })
+
+  test('names a connected connector only while one of its inbound rules is refused', async () => {
+    const lastError = { message: 'refused "old/#"', timeMs: 0 }
+    const problems = async (refusal: string | null) => {
+      const nodes = { n1: [running(0)], n2: [running(1, { lastError, refusal })] }
+      const connectors = [await rig({ nodes }).admin.show(REQUEST)]
+      return formatConnectorProblems(connectorProblems({ connectors, silent: [] }), '')
+    }
+    expect(await problems(lastError.message)).toBe(
+      'hook of tenant acme: an inbound rule receives nothing; refused "old/#"\n',
+    )
+    expect(await problems(null)).toBe('')
   })
 
   test('prints the newest error, and text from the external system stays on its line', async () => {
