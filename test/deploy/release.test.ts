@@ -162,9 +162,7 @@ test('the workflow pushes both images under one tag, and only to a configured re
   expect(refused.code).not.toBe(0)
 })
 
-test('actionlint accepts every workflow, and shellcheck the shell scripts', { tags: 'long' }, async ({
-  skip,
-}) => {
+test('actionlint accepts every workflow, and shellcheck the shell scripts', { tags: 'long' }, async ({ skip }) => {
   skip(skipsWithout('actionlint', 'shellcheck'))
   const filesIn = (directory: string) => readdirSync(directory).map((name) => join(directory, name))
   for (const command of [

@@ -151,9 +151,14 @@ export class Workload {
   /** Leaves clients with wills on a node that is about to stop. */
   async beforeStop(node: number): Promise<void> {
     for (const clean of [true, false]) {
-      await this.#connectWithWill(node, `stopped-${this.#step}-${node}-${clean ? 'clean' : 'persistent'}`, 'acknowledged', {
-        clean,
-      })
+      await this.#connectWithWill(
+        node,
+        `stopped-${this.#step}-${node}-${clean ? 'clean' : 'persistent'}`,
+        'acknowledged',
+        {
+          clean,
+        },
+      )
     }
   }
 

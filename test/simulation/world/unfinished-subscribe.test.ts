@@ -1,7 +1,7 @@
 /** A persistent session's SUBSCRIBE whose retained messages take long, because its client is slow or reconnects. */
 import { beforeAll, describe, expect, test } from 'vitest'
-import { fewerInCi } from '../../suite/long.ts'
 import type { TenantId } from '../../../src/domain/ids.ts'
+import { fewerInCi } from '../../suite/long.ts'
 import { ConsumerTrial } from './consumer-trial.ts'
 import { connected, numbers, PERSISTENT_SESSION, ScriptedClient, TENANT } from './scripted-client.ts'
 
