@@ -1,7 +1,7 @@
 /** Follows docs/deployment.md, with the commands of the page. */
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
-import { parse, stringify } from 'yaml'
+import { stringify } from 'yaml'
 import { shellQuote } from '../../src/base/text/shell-quote.ts'
 import { repeatCommand } from '../support/repeat.ts'
 import { type Deployment, expectAcceptance } from './acceptance.ts'

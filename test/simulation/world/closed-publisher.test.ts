@@ -59,8 +59,7 @@ async function leaveWithWill(client: ScriptedClient): Promise<void> {
 }
 
 function adminClient(): MqttServiceClient {
-  const { services, control } = it.machines[2]!.node!.broker.cluster
-  return new MqttServiceClient(services, control)
+  return new MqttServiceClient(it.machines[2]!.node!.broker.cluster.services)
 }
 
 describe.each([0, 1])('when the client returns on node %i', (at) => {

@@ -44,6 +44,13 @@ function Preview({
   )
 }
 
+const EMQX_ALGORITHMS = [
+  ['', 'Not set'],
+  ['prefix', 'SHA-2, salt as prefix'],
+  ['suffix', 'SHA-2, salt as suffix'],
+  ['pbkdf2', 'PBKDF2'],
+] as const
+
 /** Imports a file of users. A dry run shows the outcome first. */
 export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): void }): VNode {
   const [chosen, setChosen] = useState<{ file: File; at: number } | null>(null)
@@ -141,12 +148,7 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
           label="EMQX hash algorithm"
           value={salt}
           onChange={(next) => setSalt(next)}
-          options={[
-            ['', 'Not set'],
-            ['prefix', 'SHA-2, salt as prefix'],
-            ['suffix', 'SHA-2, salt as suffix'],
-            ['pbkdf2', 'PBKDF2'],
-          ]}
+          options={EMQX_ALGORITHMS}
         />
       </div>
       {salt === 'pbkdf2' && (

@@ -259,29 +259,7 @@ function UserDialog({ tenant, user, tenantFromUser, onClose }: UserDialogProps):
       onSubmit={save}
       onClose={onClose}
     >
-      {user === null && (
-        <TextField
-          label="Name"
-          errors={/^Invalid user name|^"name"|already exists/}
-          required
-          mono
-          holds="name"
-          doubt={
-            tenantFromUser &&
-            name.includes('/') &&
-            `This user would have to log in as "${visible(`${tenant}/${name}`)}".`
-          }
-          value={name}
-          onChange={setName}
-          hint={
-            tenant !== 'default' && (
-              <>
-                Clients log in as <Text mono value={`${tenant}/${name || 'NAME'}`} />.
-              </>
-            )
-          }
-        />
-      )}
+      {user === null && <NameField tenant={tenant} tenantFromUser={tenantFromUser} name={name} onChange={setName} />}
       <TextField
         label="Password"
         errors={/: (a|the) password|^"password"/}
@@ -328,6 +306,37 @@ function UserDialog({ tenant, user, tenantFromUser, onClose }: UserDialogProps):
       <LimitFields value={limits} onChange={(limits) => change({ limits })} />
       {notice}
     </FormDialog>
+  )
+}
+
+interface NameFieldProps extends Pick<UserDialogProps, 'tenant' | 'tenantFromUser'> {
+  name: string
+  onChange(name: string): void
+}
+
+function NameField({ tenant, tenantFromUser, name, onChange }: NameFieldProps): VNode {
+  return (
+        <TextField
+          label="Name"
+          errors={/^Invalid user name|^"name"|already exists/}
+          required
+          mono
+          holds="name"
+          doubt={
+            tenantFromUser &&
+            name.includes('/') &&
+            `This user would have to log in as "${visible(`${tenant}/${name}`)}".`
+          }
+          value={name}
+          onChange={onChange}
+          hint={
+            tenant !== 'default' && (
+              <>
+                Clients log in as <Text mono value={`${tenant}/${name || 'NAME'}`} />.
+              </>
+            )
+          }
+        />
   )
 }
 

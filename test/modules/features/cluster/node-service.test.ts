@@ -1,7 +1,7 @@
 import { Client, credentials, type ServiceError, status } from '@grpc/grpc-js'
 import { loadSync, type ServiceDefinition } from '@grpc/proto-loader'
 import mqtt from 'mqtt'
-import { afterAll, beforeAll, expect, type MockInstance, test, vi } from 'vitest'
+import { afterAll, beforeAll, expect, test } from 'vitest'
 import { protoDirectory } from '../../../../src/base/io/package-root.ts'
 import type { MemberList } from '../../../../src/cluster/member-list.ts'
 import type { RangeList } from '../../../../src/features/ranges/views.ts'

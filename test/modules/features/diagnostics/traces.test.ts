@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import type { ApiRequest, EventSink } from '../../../../src/api/index.ts'
 import { silentLogger } from '../../../../src/base/logging.ts'
-import type { NodeId, TenantId } from '../../../../src/domain/ids.ts'
+import type { TenantId } from '../../../../src/domain/ids.ts'
 import { EventBus } from '../../../../src/events/event-bus.ts'
 import { LocalTraces } from '../../../../src/features/diagnostics/local-traces.ts'
 import { diagnosticRoutes } from '../../../../src/features/diagnostics/routes.ts'

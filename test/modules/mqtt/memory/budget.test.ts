@@ -119,6 +119,8 @@ describe('while memory is short', () => {
     harness.inbox.inserts.shut()
     for (const device of devices) await send(device, 200)
     await send(other, 40)
+    // The pause of a new burst ends.
+    await harness.pass(1_250)
     const reasonOf = (tenant: string, { id }: Client) => harness.server.sessions.find(tenant, id)!.backpressure?.reason
     expect([reasonOf('fleet', devices.at(-1)), reasonOf('other', other)]).toEqual(['in-flight', undefined])
     expect(held(harness)).toBeLessThan(0.8 * MIB)
