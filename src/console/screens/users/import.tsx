@@ -144,12 +144,7 @@ export function ImportDialog({ tenant, onClose }: { tenant: string; onClose(): v
             ...(generate ? [['rotate', 'Replace secrets'] as const] : []),
           ]}
         />
-        <Select
-          label="EMQX hash algorithm"
-          value={salt}
-          onChange={(next) => setSalt(next)}
-          options={EMQX_ALGORITHMS}
-        />
+        <Select label="EMQX hash algorithm" value={salt} onChange={(next) => setSalt(next)} options={EMQX_ALGORITHMS} />
       </div>
       {salt === 'pbkdf2' && (
         <TextField

@@ -316,27 +316,25 @@ interface NameFieldProps extends Pick<UserDialogProps, 'tenant' | 'tenantFromUse
 
 function NameField({ tenant, tenantFromUser, name, onChange }: NameFieldProps): VNode {
   return (
-        <TextField
-          label="Name"
-          errors={/^Invalid user name|^"name"|already exists/}
-          required
-          mono
-          holds="name"
-          doubt={
-            tenantFromUser &&
-            name.includes('/') &&
-            `This user would have to log in as "${visible(`${tenant}/${name}`)}".`
-          }
-          value={name}
-          onChange={onChange}
-          hint={
-            tenant !== 'default' && (
-              <>
-                Clients log in as <Text mono value={`${tenant}/${name || 'NAME'}`} />.
-              </>
-            )
-          }
-        />
+    <TextField
+      label="Name"
+      errors={/^Invalid user name|^"name"|already exists/}
+      required
+      mono
+      holds="name"
+      doubt={
+        tenantFromUser && name.includes('/') && `This user would have to log in as "${visible(`${tenant}/${name}`)}".`
+      }
+      value={name}
+      onChange={onChange}
+      hint={
+        tenant !== 'default' && (
+          <>
+            Clients log in as <Text mono value={`${tenant}/${name || 'NAME'}`} />.
+          </>
+        )
+      }
+    />
   )
 }
 
