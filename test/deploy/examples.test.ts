@@ -12,7 +12,6 @@ import {
   type Environment,
   guideSection,
   kubernetesFile,
-  manifests,
   podEnvironment,
   removeWritten,
   textOf,
