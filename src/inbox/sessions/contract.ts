@@ -34,7 +34,7 @@ export interface SessionCalls {
   remove(key: InboxKey, incarnation?: number): Promise<boolean>
   /**
    * Ends an offline session before its expiry interval has passed, provided that it has stayed offline since the time
-   * `sinceMs`. Otherwise resolves to false.
+   * `sinceMs`. Otherwise resolves to false. Its delayed will is published.
    */
   expire(key: InboxKey, incarnation: number, sinceMs: number): Promise<boolean>
   /** Lists stored sessions page by page, in key order. */

@@ -50,7 +50,8 @@ export class DeferredCleanStarts {
     if (pending === undefined) return
     const head = await this.#inbox.head(key)
     const isOld = head !== null && head.connection === null && (head.detachedAtMs ?? 0) <= pending.sinceMs
-    if (isOld && !(await pending.isProtected(head))) await this.#inbox.remove(key, head.incarnation)
+    // A session that ends publishes its delayed will [MQTT-3.1.2-8], which `remove` would discard.
+    if (isOld && !(await pending.isProtected(head))) await this.#inbox.expire(key, head.incarnation, pending.sinceMs)
     if (this.#pending.get(nameOf(key)) === pending) this.#pending.delete(nameOf(key))
   }
 

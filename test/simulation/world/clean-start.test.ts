@@ -1,3 +1,4 @@
+import type { IConnectPacket } from 'mqtt-packet'
 import { expect, test } from 'vitest'
 import { encodeRole, encodeUser } from '../../../src/auth/builtin/records.ts'
 import { generateSecret } from '../../../src/auth/generated-secret.ts'
@@ -9,7 +10,7 @@ const { password, passwordHash } = generateSecret()
 const login = (username: string) => ({ username, password: Buffer.from(password) })
 
 /** The client `c` has an offline session with one queued message, and n3 is cut off. */
-async function withIsolatedNode(auth: 'none' | 'builtin' = 'none') {
+async function withIsolatedNode(auth: 'none' | 'builtin' = 'none', fields: Partial<IConnectPacket> = {}) {
   const it = new BrokerWorld({ seed: 1, nodes: 3 })
   const { world, machines } = it
   it.auth = auth
@@ -24,7 +25,13 @@ async function withIsolatedNode(auth: 'none' | 'builtin' = 'none') {
     await world.resolve(machines[0]!.node!.ranges.records.write([role, ...users]))
     await world.run(1_000)
   }
-  const first = await connected(it, machines[0]!, { id: 'c', filters: ['t'], ...owner, ...PERSISTENT_SESSION })
+  const first = await connected(it, machines[0]!, {
+    id: 'c',
+    filters: ['t'],
+    ...owner,
+    ...PERSISTENT_SESSION,
+    ...fields,
+  })
   first.line.cut()
   const publisher = await connected(it, machines[0]!, { id: 'p', ...owner })
   expect((await world.resolve(publisher.publish('t', 'queued'))).code).toBe(0)
@@ -43,6 +50,17 @@ test('a Clean Start that was accepted without a quorum takes effect before the n
   expect(await world.resolve(next.connect('c', PERSISTENT_SESSION))).toMatchObject({ code: 0, present: false })
   await world.run(1_000)
   expect(next.got).toEqual([])
+})
+
+test("a Clean Start that was accepted without a quorum publishes the old session's delayed will", async () => {
+  const will = { topic: 'will', payload: Buffer.from('gone'), qos: 1, properties: { willDelayInterval: 600 } } as const
+  const { it, world, isolated } = await withIsolatedNode('none', { will })
+  const watcher = await connected(it, it.machines[0]!, { id: 'watcher', filters: ['will'] })
+  await connected(it, isolated, { id: 'c' })
+  expect(watcher.got).toEqual([])
+  it.heal()
+  await world.run(20_000)
+  expect(watcher.got).toEqual(['gone'])
 })
 
 test('a client that asks to resume is refused without a quorum, even with no session expiry, and loses nothing', async () => {

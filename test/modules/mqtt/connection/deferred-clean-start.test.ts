@@ -15,7 +15,7 @@ function setup() {
       if (it.fails) throw new Error('no quorum')
       return it.head
     },
-    remove: async (_key: InboxKey, incarnation: number) => it.removed.push(incarnation) > 0,
+    expire: async (_key: InboxKey, incarnation: number) => it.removed.push(incarnation) > 0,
   }
   const pass = async () => {
     clock.advance(5_000)
