@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { RELEASES, type Release } from '../release.ts'
+import { administer } from './inbox-commands.ts'
 import { type Logs, writeLogs } from './log.ts'
 import { importFrom, tapRanges } from './tap.ts'
 
@@ -34,6 +35,8 @@ const RUNS: Record<string, Run> = {
   'remembered values': ['changed', 1, { nodes: 3, durationMs: 1_000 }],
 }
 
+/** The first release that has every command of `inbox-commands.ts`. */
+const FIRST_ADMINISTERED: Release = '5243c3a9'
 /** The last release that serves clients with the gates of every earlier one. */
 const SERVES_ALL_GATES: Release = '5243c3a9'
 /** The nodes start with an earlier release's gates, and get all gates when they first lose power, within twice the mean time. */
@@ -112,6 +115,10 @@ export async function recordLogs(release: Release, root: string): Promise<void> 
       }
       for (const [name, run] of Object.entries(upgradesFrom(earlier))) await record(name, run)
     }
+  }
+  if (RELEASES.indexOf(release) >= RELEASES.indexOf(FIRST_ADMINISTERED)) {
+    await administer(root)
+    logs.administration = takeSteps()
   }
   writeLogs(release, logs)
 }
