@@ -1,4 +1,4 @@
-/** Makes build/main.js a command that starts Node.js with the right flags. */
+/** Makes build/the entry a command that starts Node.js with the right flags. */
 import { chmodSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 
@@ -15,7 +15,7 @@ export function launcher(): string {
   return `#!/bin/sh\n':' //; : '\n/*'\n${readFileSync(join(import.meta.dirname, 'launcher.sh'), 'utf8')}*/`
 }
 
-/** The npm scripts run "build/flockmq", which every system's shell finds. Windows cannot execute main.js. */
+/** The npm scripts run this file, which every system's shell finds. Windows cannot execute main.js. */
 export function writeCommand(): void {
   chmodSync('build/main.js', 0o755)
   if (IS_WINDOWS) writeFileSync('build/flockmq.cmd', `@${NODE_ON_WINDOWS} "%~dp0main.js" %*\r\n`)

@@ -45,7 +45,7 @@ async function setUp() {
 
 test('dead letters are listed, reported as a problem, retried in order and deleted', async () => {
   const { add, list, stored, retry, remove, problems, damage } = await setUp()
-  expect(await list()).toEqual({ deadLetters: [], total: 0, next: null })
+  expect(await list()).toEqual({ deadLetters: [], total: 0, next: null, purgeMark: '' })
   await add(upTo(600))
   expect((await list()).deadLetters[0]).toMatchObject({
     sequence: 1,

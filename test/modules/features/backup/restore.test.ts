@@ -246,7 +246,9 @@ describe.each(['memory', 'rocksdb'] as const)('with the engine %s', (engine) => 
     await expect(run(await fileOf('user', [setting, user]), { onConflict: 'skip' })).rejects.toThrow(
       'Cannot restore user "eve"',
     )
-    expect(await stored('/tenants/untouched')).toEqual([])
+    expect((await stored()).filter((record) => record.tenant === 'untouched' || record.name === 'untouched')).toEqual(
+      [],
+    )
   })
 
   test('connectors are paused, and API tokens do not lock the restore out', async () => {

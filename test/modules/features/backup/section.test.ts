@@ -132,7 +132,7 @@ test.each([{ field: 9 }, { code: 8 }, { code: 256 }, { type: 'row' }, { section:
 )
 
 test("a restore obeys the cluster's limit on rules", async () => {
-  const { restore, backUp } = cluster(['backup', 'rules'])
+  const { restore, backUp } = cluster()
   const rules = Array.from({ length: 60 }, (_, index) => ({ name: `r${index}`, filter: 'x'.repeat(1_024), drop: true }))
   const value = encodeList(listOf(rules))
   const listFor = (tenant: number) =>
@@ -140,5 +140,5 @@ test("a restore obeys the cluster's limit on rules", async () => {
   const fitting = Math.floor((4 * 2 ** 20) / value.length)
   for (let tenant = 0; tenant < fitting; tenant++) await restore([listFor(tenant)])
   await expect(restore([listFor(fitting)])).rejects.toThrow('the cluster holds at most 4194304 bytes of rules')
-  expect(await backUp(`t${fitting}`)).toEqual([])
+  await expect(backUp(`t${fitting}`)).rejects.toThrow('nothing is stored for it')
 })

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { BASELINE_GATES } from '../../../../src/cluster/baseline-gates.ts'
 import { NodeNames } from '../../../../src/cluster/node-names.ts'
 import type { NodeId, TenantId } from '../../../../src/domain/ids.ts'
 import { TrafficRulesAdmin } from '../../../../src/features/traffic/admin.ts'
@@ -9,6 +10,7 @@ import type { MetaRanges } from '../../../../src/kv/controller/bootstrap.ts'
 import { type MetaCommand, MetaObserver, type MetaQuery, type MetaResponse } from '../../../../src/kv/meta/index.ts'
 import { noRedirect } from '../../../../src/plugin/index.ts'
 import { ServiceDirectory, type ServiceInstance } from '../../../../src/rpc/index.ts'
+import { host, LocalMeta } from '../../kv/meta/harness.ts'
 import { recordingLogger } from '../../plugin/helpers.ts'
 
 function instance(node: string, tags: string[], reference: string | null = `${node}:1883`): ServiceInstance {
@@ -43,11 +45,15 @@ function world(instances: ServiceInstance[] = []) {
     state.apply(change)
     for (const listener of listeners) listener(change, state)
   }
+  const stored = new LocalMeta().found('n1')
+  stored.one({ type: 'register', host: host('n1'), incarnation: 2, features: [...BASELINE_GATES] })
   const meta = {
     mutate: async (_key: Uint8Array, command: MetaCommand): Promise<MetaResponse> => {
       if (command.type !== 'set') throw new Error('Only settings')
-      for (const { section, name, value } of command.changes) put(section, name, value)
-      return { type: 'done', revision: state.revision }
+      // The state machine enforces the limits.
+      const response = stored.one({ ...command, changes: command.changes.map((each) => ({ ...each, expected: null })) })
+      if (response.type === 'done') for (const { section, name, value } of command.changes) put(section, name, value)
+      return response
     },
     query: async (_key: Uint8Array, { section, name }: MetaQuery & { type: 'setting' }) => {
       return { type: 'setting', setting: state.setting(section, name) }

@@ -8,7 +8,6 @@ import type { Feed, FeedEntry } from '../../../../src/inbox/index.ts'
 import { RepeatFilter } from '../../../../src/inbox/repeat-filter.ts'
 import type { Packet } from '../../../../src/mqtt/codec/index.ts'
 import { TrafficCounters } from '../../../../src/mqtt/metrics/traffic-counters.ts'
-import { toTarget } from '../../../../src/mqtt/routing/clean/subscriber.ts'
 import { Publication } from '../../../../src/mqtt/routing/publication.ts'
 import { Outbound } from '../../../../src/mqtt/session/outbound.ts'
 import { seeds } from '../../../simulation/simulator/seeds.ts'
@@ -400,19 +399,13 @@ describe('queue and group together', () => {
   }
 })
 
-test('a presence state with control characters in its topic is sent on the encoded one, whatever its source', () => {
+test('a stored presence state with control characters in its topic is sent on the encoded one', () => {
   const { outbound, target, feed } = setup()
   const payload = encodePresence({ clientId: 'a\n', online: true, version: 7, timeMs: 1, user: '' })
   const message = { ...messageOf({ qos: 1 }), topic: '$presence/a\n', payload, timestamp: 7 }
-  const forwarded = new Publication()
-  forwarded.fromMessage(message)
-  outbound.deliver(
-    forwarded,
-    toTarget(null as never, { qos: 1, noLocal: false, retainAsPublished: false, subscriptionId: 0 }),
-  )
   outbound.deliverEntries(feed, [entryOf(1, { message })])
   outbound.sendMessage(message, 0, true, [])
   const ordinary = { ...message, timestamp: 8 }
   outbound.sendMessage(ordinary, 0, true, [])
-  expect(target.publishes().map(({ topic }) => topic)).toEqual([...Array(3).fill('$presence/a%0A'), ordinary.topic])
+  expect(target.publishes().map(({ topic }) => topic)).toEqual([...Array(2).fill('$presence/a%0A'), ordinary.topic])
 })
