@@ -1,4 +1,4 @@
-/** Makes build/the entry a command that starts Node.js with the right flags. */
+/** Turns the bundle into a command that starts Node.js with the right flags. */
 import { chmodSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 
