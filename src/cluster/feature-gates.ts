@@ -44,7 +44,7 @@ export interface GateRequirement {
   problem: string
 }
 
-/** Tells an operator why `MetaState.isFormed` is false. */
+/** Explains to an operator why `MetaState.isFormed` is false. */
 export const NOT_FORMED =
   'this node has not reached its cluster, or the cluster has not finished forming or an upgrade (see `flockmq status`)'
 
