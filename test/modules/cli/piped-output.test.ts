@@ -61,14 +61,14 @@ test('an exiting node writes the log lines that it has buffered', async () => {
 })
 
 test('commands end through exitAfterOutput', () => {
-  const files = globSync(['src/main.ts', 'src/cli/**/*.ts', 'src/features/**/*.ts'])
+  const files = globSync(['src/main.ts', 'src/{cli,command}/**/*.ts', 'src/features/**/*.ts'])
   expect(files.filter((file) => readFileSync(file, 'utf8').includes('process.exit(')).sort()).toEqual([
     // A second signal exits immediately.
     'src/cli/bench/flags.ts',
     // A node must not wait for a blocked pipe.
     'src/cli/commands/start.ts',
-    'src/command/exit.ts',
     'src/cli/node-commands.ts',
+    'src/command/exit.ts',
     // It calls `afterOutput` itself.
     'src/features/users/cli/import.ts',
   ])
