@@ -12,8 +12,11 @@ import { compilePlugin } from './plugin-types.ts'
 import { Probe } from './probe.ts'
 import { RELEASES } from './release.ts'
 
-/** What the manual of the previous release showed as having no effect. CHANGELOG.md announces each removal. */
-const REMOVED = /tlsProcessesMax|^flockmq_tls_process/
+/**
+ * What the manual of the previous release showed as having no effect, and the optional fields that named a setting's
+ * baseline gate. CHANGELOG.md announces each removal.
+ */
+const REMOVED = /tlsProcessesMax|^flockmq_tls_process|^\$\.settings\[\]\.(gate|choiceGates\.refuse):/
 
 const recorded: Facts = new Map(
   [...readRecordedFacts(RELEASES.at(-1)!)]

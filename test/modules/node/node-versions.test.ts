@@ -33,7 +33,9 @@ const HOST = `
   await broker.subscribe('a', ({ payload }) => console.log(String(payload)))
   await broker.stop()
   await import('reflect-metadata')
-  for (const name of Object.keys(JSON.parse(fs.readFileSync('package.json')).dependencies)) await import(name)
+  const entries = { '@exodus/bytes': '@exodus/bytes/encoding-lite.js' }
+  for (const name of Object.keys(JSON.parse(fs.readFileSync('package.json')).dependencies))
+    await import(entries[name] ?? name)
   process.once('uncaughtException', ({ message }) => console.log(message))
   process.emitWarning('thrown in the host', 'DeprecationWarning')`
 
