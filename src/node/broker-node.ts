@@ -157,6 +157,7 @@ export class BrokerNode implements NodeParts {
     this.dataPlane = this.#startDataPlane()
     stops.push(() => this.dataPlane.stop(budget.msFor('dataPlane')))
     this.baseline = new Baseline(this, ports.gates)
+    this.ranges.readiness.barredWhile(() => this.dataPlane.parts.barriers.ofClient(null)?.kind === 'cluster')
     cluster.services.fence = this.ranges.fences
     cluster.rpc.useTenants(this.dataPlane.parts.states)
     if (plugins.splitPoints !== null && context.worker === undefined)

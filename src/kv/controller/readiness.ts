@@ -61,6 +61,7 @@ export class Readiness implements MetricSource {
   readonly #options: ReadinessOptions
   readonly #checks: (() => HealthReason[])[] = []
   #refusals: () => HealthReason[] = () => []
+  #isBarred: () => boolean = () => false
   /** When the link to each live node was first seen down, in monotonic ms. */
   #linkDownSinceMs = new Map<NodeId, number>()
   #worseSinceMs: number | null = null
@@ -92,6 +93,11 @@ export class Readiness implements MetricSource {
    */
   avoidWhile(check: () => HealthReason[]): void {
     this.#refusals = check
+  }
+
+  /** Sets the check for whether a barrier keeps this node out of service. Meanwhile the log does not call it ready. */
+  barredWhile(check: () => boolean): void {
+    this.#isBarred = check
   }
 
   start(): void {
@@ -348,7 +354,7 @@ export class Readiness implements MetricSource {
     const [fault] = this.#starting && reasons[0]?.part === 'cluster' ? this.#linkFaults() : []
     if (fault !== undefined && fault.message !== this.#loggedLinkFault) log.warn({}, fault.message)
     this.#loggedLinkFault = fault?.message ?? ''
-    if (this.#starting || state === this.#loggedState) return
+    if (this.#starting || state === this.#loggedState || (state === 'ready' && this.#isBarred())) return
     this.#loggedState = state
     if (state === 'ready') log.info({}, 'Node is ready again')
     else log.warn({ reasons: reasons.map(({ message }) => message).join('; ') }, `Node is ${state}`)

@@ -92,6 +92,26 @@ test.each(['starts', 'is decommissioned'])('the nodes wait for a dead member unt
   await expectServed(it)
 })
 
+test('a node logs that it is ready again only once it accepts clients', async () => {
+  const it = await older(3)
+  const [first, , last] = it.machines as [Machine, Machine, Machine]
+  await hold(it, true)
+  await upgrade(it)
+  const log = vi.spyOn(it, 'recordLog')
+  const hasLogged = (line: string) => log.mock.calls.some(([, name, , text]) => name === first.name && text === line)
+  await until(it, () => first.node!.dataPlane.health().reasons.length === 0)
+  for (const machine of it.machines.slice(1)) it.kill(machine)
+  await until(it, () => hasLogged('Node is degraded') || hasLogged('Node is not ready'))
+  for (const machine of it.machines.slice(1)) it.start(machine)
+  await it.untilListening(last)
+  await until(it, () => first.node!.dataPlane.health().reasons.length === 0)
+  await it.world.run(1_000)
+  expect(hasLogged('Node is ready again')).toBe(false)
+  await hold(it, false)
+  await until(it, () => hasLogged('Node is ready again'))
+  expect(first.node!.admin.health().ready).toBe(true)
+})
+
 test('a node has no links to an older release in either direction, until that node is upgraded', async () => {
   const it = await older(3)
   const [first, second, old] = it.machines as [Machine, Machine, Machine]

@@ -70,6 +70,20 @@ test('a stream that was given only an age has no size limit, also if it is older
   expect(limitsInGib()).toEqual({ former: 10, small: 10, new: null, file: 10, chosen: 10 })
 })
 
+test('a stream whose file states no size loses the former default before the gate opens', async () => {
+  const { world, parts, configure } = await oldNode()
+  const limitWith = async (size: object) => {
+    configure({ streams: { file: readOptions('stream', STREAM_OPTIONS, { filters: ['f'], ...size }, {}) } })
+    await world.run(5_000)
+    return parts().streams.catalog.get(TENANT, 'file')?.retentionBytes
+  }
+  // 0.8.0 records its default as if the file stated it.
+  const former = { retentionBytes: '10Gi' }
+  expect(await limitWith(former)).toBe(10 * GIB)
+  expect(await limitWith({})).toBe(NO_SIZE_LIMIT)
+  expect(await limitWith(former)).toBe(10 * GIB)
+})
+
 test('a group of an earlier release gets the current defaults, but keeps what it or its file has chosen', async () => {
   const { world, parts, restart, configure } = await oldNode()
   const create = (name: string, options: object) =>
