@@ -3,7 +3,7 @@ import { sleep } from '../../base/time/clock.ts'
 import type { SubscriptionOptions } from '../../dist/index.ts'
 import type { Message } from '../../domain/message.ts'
 import { crossed, exceeds, THRESHOLD_DEFAULTS, thresholds } from '../../domain/thresholds.ts'
-import { StorageWindow } from '../../inbox/index.ts'
+import type { StorageWindow } from '../../inbox/index.ts'
 import type { RetainPage, RetainPageRequest } from '../../retain/index.ts'
 import type { RateQuota } from '../../tenant/index.ts'
 import type { MemoryAccount } from '../memory/account.ts'
@@ -37,6 +37,9 @@ export function retryDelayMs(failures: number): number {
 /** The stream for which a scan reads. */
 export interface ScanOwner extends RetainedParts {
   hasFound: boolean
+  readonly window: StorageWindow
+  /** The number of messages that it has taken, but could not send yet. */
+  readonly blockedCount: number
   offer(message: Message, scan: RetainedScan): boolean
   afterWake(resume: () => void): void
 }
@@ -61,7 +64,6 @@ export class RetainedScan {
   readonly #owner: ScanOwner
   readonly #memory: MemoryAccount
   readonly #pages: KeptPages
-  readonly #window = new StorageWindow()
   #left: number
   #after: Uint8Array | null = null
   #hasMore = true
@@ -92,11 +94,11 @@ export class RetainedScan {
       if (messages.length > 0) await this.#waitForRate(messages)
       const end = this.count + messages.length
       for (const message of messages) {
-        if (end - this.count <= this.#window.size(clock.monotonic())) this.readAhead()
+        const unsent = end - this.count + this.#owner.blockedCount
+        if (unsent <= this.#owner.window.size(clock.monotonic())) this.readAhead()
         while (this.isWanted && !this.#owner.offer(message, this))
           await new Promise<void>((resolve) => this.#owner.afterWake(resolve))
         if (!this.isWanted) return
-        this.#window.consumed(1, clock.monotonic())
         this.count++
         traffic.retainMatched++
         traffic.retainMatchedBytes += message.payload.length
@@ -190,7 +192,7 @@ export class RetainedScan {
         this.#owner.hasFound ||= page.messages.length > 0
         await this.#waitForEarlier(page.messages)
         target.catchUp()
-        this.#window.committed(deps.clock.monotonic() - beganMs)
+        this.#owner.window.committed(deps.clock.monotonic() - beganMs)
         return page
       } catch (error) {
         if (!(error instanceof BrokerError && isTemporary(error))) throw error

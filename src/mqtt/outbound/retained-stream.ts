@@ -6,7 +6,7 @@ import type { SubscriptionOptions } from '../../dist/index.ts'
 import { FilterIndex } from '../../domain/filter-index.ts'
 import { type Message, messageBytes, type QoS } from '../../domain/message.ts'
 import { isShared, topicMatches } from '../../domain/topic.ts'
-import type { Feed, FeedEntry } from '../../inbox/index.ts'
+import { type Feed, type FeedEntry, StorageWindow } from '../../inbox/index.ts'
 import { REASON } from '../codec/index.ts'
 import type { Client } from '../connection/client-info.ts'
 import { failureReason } from '../session/refusals.ts'
@@ -45,6 +45,8 @@ export class RetainedStream implements ScanOwner {
   readonly pending = new PendingFilters((filter) => this.order.isClosed || this.filters.confirm?.(filter))
   /** True once a read has returned a retained message. */
   hasFound = false
+  /** Follows the messages that are really sent, so that no page is read ahead for a client that takes none. */
+  readonly window = new StorageWindow()
   readonly #scans = new ScanQueue(this, {
     failed: (scan, error) => this.#failed(scan, error),
     ended: (scan) => this.#scanEnded(scan),
@@ -196,7 +198,7 @@ export class RetainedStream implements ScanOwner {
     if (entry.standing) {
       const scan = this.#queued.arrived(message, entry.sequence)
       if (scan !== null) {
-        this.order.retainedSent++
+        this.#countSent()
         this.#inPlace(entry, scan, () => (this.#isOld(message, scan) ? feed.acknowledge(entry.sequence) : send()))
         return this.#endPart(scan)
       }
@@ -232,6 +234,10 @@ export class RetainedStream implements ScanOwner {
   }
 
   // Sending
+
+  get blockedCount(): number {
+    return this.#blocked.length
+  }
 
   /** Sends a retained message, or keeps it until the client has acknowledged others. Returns false if neither is possible. */
   offer(message: Message, scan: RetainedScan): boolean {
@@ -280,7 +286,7 @@ export class RetainedStream implements ScanOwner {
     } else {
       if (output.waitingBytes > Math.min(outputBytesMax / 4, output.memory.shareBytes)) return false
       if (!outbound.sendMessage(message, qos, true, ids)) return false // [MQTT-3.3.1-8]: RETAIN is set
-      this.order.retainedSent++
+      this.#countSent()
     }
     return true
   }
@@ -298,6 +304,11 @@ export class RetainedStream implements ScanOwner {
   #afterOlder(message: Message, place: Place, action: () => void): boolean {
     const precedes = hlcToMs(message.timestamp) <= place.beganAtMs && !this.filters.hasBacklog
     return this.order.afterOlder(message, precedes, action)
+  }
+
+  #countSent(): void {
+    this.order.retainedSent++
+    this.window.consumed(1, this.deps.clock.monotonic())
   }
 
   #isOld(message: Message, { place, options }: RetainedScan): boolean {

@@ -105,6 +105,14 @@ describe('retained messages of a new subscription', () => {
     expect(process.getActiveResourcesInfo().filter((name) => name === 'Immediate').length).toBeLessThan(10)
   })
 
+  test.each([0, 60])('are not read ahead for a client that acknowledges none (session expiry %i)', async (expiry) => {
+    const harness = await setup(1000)
+    const client = await harness.connect({ properties: { receiveMaximum: 1, sessionExpiryInterval: expiry } })
+    await subscribe(client, 'r/#', 1)
+    await harness.settle()
+    expect(harness.retain.pagesAsked).toBe(1)
+  })
+
   test('wait while the client does not read, and nothing piles up', async () => {
     const harness = await setup(0, { options: { outputBytesPerConnectionMax: 64 * 1024 } })
     for (let i = 0; i < 1000; i++) {
