@@ -48,10 +48,14 @@ export class DeferredCleanStarts {
   async complete(key: InboxKey): Promise<void> {
     const pending = this.#pending.get(nameOf(key))
     if (pending === undefined) return
-    const head = await this.#inbox.head(key)
+    const [head, will] = await Promise.all([this.#inbox.head(key), this.#inbox.will(key)])
     const isOld = head !== null && head.connection === null && (head.detachedAtMs ?? 0) <= pending.sinceMs
-    // A session that ends publishes its delayed will [MQTT-3.1.2-8], which `remove` would discard.
-    if (isOld && !(await pending.isProtected(head))) await this.#inbox.expire(key, head.incarnation, pending.sinceMs)
+    if (isOld && !(await pending.isProtected(head))) {
+      // A session that expires publishes its delayed will [MQTT-3.1.2-8]. One with RETAIN is discarded, because it would
+      // replace what the client has retained since its Clean Start.
+      if (will?.message.retain) await this.#inbox.remove(key, head.incarnation)
+      else await this.#inbox.expire(key, head.incarnation, pending.sinceMs)
+    }
     if (this.#pending.get(nameOf(key)) === pending) this.#pending.delete(nameOf(key))
   }
 

@@ -63,6 +63,21 @@ test("a Clean Start that was accepted without a quorum publishes the old session
   expect(watcher.got).toEqual(['gone'])
 })
 
+test("a Clean Start that was accepted without a quorum keeps the old session's will from replacing what it retains", async () => {
+  const properties = { willDelayInterval: 600 }
+  const will = { topic: 'state', payload: Buffer.from('offline'), qos: 1, retain: true, properties } as const
+  const { it, world, isolated } = await withIsolatedNode('none', { will })
+  const watcher = await connected(it, it.machines[0]!, { id: 'watcher', filters: ['state'] })
+  const client = await connected(it, isolated, { id: 'c' })
+  it.heal()
+  expect((await world.resolve(client.publish('state', 'online', { retain: true }))).code).toBe(0)
+  await world.run(20_000)
+  const later = await connected(it, it.machines[0]!, { id: 'later', filters: ['state'] })
+  const resumed = await world.resolve(new ScriptedClient(it, it.machines[0]!).connect('c', PERSISTENT_SESSION))
+  await world.run(1_000)
+  expect([watcher.got, later.got, resumed.present]).toEqual([['online'], ['online'], false])
+})
+
 test('a client that asks to resume is refused without a quorum, even with no session expiry, and loses nothing', async () => {
   const { it, world, isolated } = await withIsolatedNode()
   expect((await world.resolve(new ScriptedClient(it, isolated).connect('c', { clean: false }))).code).toBe(0x88)

@@ -15,6 +15,7 @@ function setup() {
       if (it.fails) throw new Error('no quorum')
       return it.head
     },
+    will: async () => null,
     expire: async (_key: InboxKey, incarnation: number) => it.removed.push(incarnation) > 0,
   }
   const pass = async () => {
