@@ -20,6 +20,13 @@ import { until } from '../../support/wait.ts'
 import { endAll, runCli } from './run-cli.ts'
 import { flockmqOnPath, spawnShell } from './shell.ts'
 
+// The files of a worker share their modules, so the mocks must reach fresh ones and must not outlast this file.
+vi.hoisted(() => vi.resetModules())
+afterAll(() => {
+  vi.doUnmock('node:dns/promises')
+  vi.resetModules()
+})
+
 // The made-up host names of these tests must not reach a DNS server. The machine is one without IPv6.
 vi.mock('node:dns/promises', () => ({
   lookup: async (name: string, { hints }: { hints?: number }) =>

@@ -30,6 +30,14 @@ import { Authority } from '../../mqtt/listener/harness.ts'
  */
 const network = vi.hoisted(() => ({ addresses: [] as string[], silent: [] as Socket[], slow: [] as (() => void)[] }))
 
+// The files of a worker share their modules, so the mocks must reach fresh ones and must not outlast this file.
+vi.hoisted(() => vi.resetModules())
+afterAll(() => {
+  vi.doUnmock('../../../../src/base/net/resolve-host.ts')
+  vi.doUnmock('node:net')
+  vi.resetModules()
+})
+
 vi.mock('../../../../src/base/net/resolve-host.ts', () => ({ resolveHost: async () => network.addresses }))
 vi.mock(import('node:net'), async (original) => {
   const net = await original()

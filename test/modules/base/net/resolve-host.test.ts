@@ -1,9 +1,17 @@
-import { expect, test, vi } from 'vitest'
+import { afterAll, expect, test, vi } from 'vitest'
 import { resolveHost } from '../../../../src/base/net/resolve-host.ts'
 import { until } from '../../../support/wait.ts'
 
 /** The calls of the system's resolver that have not ended. Each holds one of its two threads. */
 const held = vi.hoisted(() => [] as { name: string; end(address: string | null): void }[])
+
+// The files of a worker share their modules, so the mocks must reach fresh ones and must not outlast this file.
+vi.hoisted(() => vi.resetModules())
+afterAll(() => {
+  vi.doUnmock('node:dns/promises')
+  vi.doUnmock('../../../../src/base/io/bounded-read.ts')
+  vi.resetModules()
+})
 
 vi.mock('node:dns/promises', () => ({
   lookup: (name: string) =>
