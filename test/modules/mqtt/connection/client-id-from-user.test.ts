@@ -33,7 +33,7 @@ test.each([3, 4, 5] as const)('MQTT level %i: a client can take over only its ow
   expect(ids).toEqual(['ann', 'bob', 'eve', 'ann'])
 })
 
-test('an MQTT 5 client without an id is told its name', async () => {
+test('an MQTT 5 client without an id receives its name as the assigned id', async () => {
   const { harness } = await start()
   const connack = await harness.begin({ username: 'ann', clientId: '' }, LISTENER).expect('connack')
   expect(connack.properties.assignedClientIdentifier).toBe('ann')
