@@ -6,7 +6,7 @@
 #
 # Change passwords with `flockmq passwd`. Changes to this file take effect within two seconds. If it has an error, that is
 # logged and the previous users and ACL stay in effect. Removed users are disconnected; a new password applies from the next login.
-# See docs/authentication.md and docs/acls.md for the details.
+# See docs/security/users.md and docs/security/acls.md for the details.
 
 # A client logs in as "tenant/name", or as "name" in the tenant "default". Tenants never see each other's topics.
 users:
@@ -14,7 +14,7 @@ users:
   - name: admin
     password: "$scrypt$ln=15,r=8,p=1$SjsB4gffkNh3GlvrR1SXAA$uH7oRmd3ISZhojQ7xrlavnZPNKibuO2x33ru+eZWXvk"
     superuser: true # exempt from the ACL
-    limits: { sendWindow: 200 } # in place of the tenant's: see docs/queues.md#queue-and-user-limits
+    limits: { sendWindow: 200 } # in place of the tenant's: see docs/applications/queues.md#queue-and-user-limits
     # To accept this user only from some networks, add to its limits: networks: [10.0.0.0/8, "fd00::/8"]
   # Logs in as "acme/backend". The short form is name: acme/backend. Password: change-me-acme
   - name: backend

@@ -1,4 +1,4 @@
-/** The package's library entry: runs a broker inside a Node.js program. See docs/embedding.md. */
+/** The package's library entry: runs a broker inside a Node.js program. See docs/applications/embedding.md. */
 import { existsSync } from 'node:fs'
 import { BrokerError } from './base/errors.ts'
 import type { Broker, BrokerConfig } from './node/embedded/types.ts'

@@ -103,7 +103,7 @@ describe('the source tree', () => {
     expect(own.flatMap((path) => checkWaits(path, readFileSync(path, 'utf8')))).toEqual([])
   })
 
-  test('every metric named in src has a row in docs/metrics.md', () => {
+  test('every metric named in src has a row in docs/reference/metrics.md', () => {
     const rows = TABLE.map(({ name }) => name)
     const code = sources.filter((path) => /\.tsx?$/.test(path)).map((path) => readFileSync(path, 'utf8'))
     const named = [...code.join('').matchAll(/'(flockmq_\w+)'/g)].map(([, name]) => name!)

@@ -1,5 +1,5 @@
 # Three nodes behind HAProxy on one machine. They run the files that `flockmq init` has written into the volume
-# flockmq-config. docs/docker.md has the steps, and the variables that you can set in a file named .env.
+# flockmq-config. docs/operations/docker.md has the steps, and the variables that you can set in a file named .env.
 name: flockmq-cluster
 
 x-node: &node

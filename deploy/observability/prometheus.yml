@@ -1,4 +1,4 @@
-# Prometheus configuration for three nodes. Copy it and alerts.yml to /etc/prometheus. See docs/metrics.md.
+# Prometheus configuration for three nodes. Copy it and alerts.yml to /etc/prometheus. See docs/reference/metrics.md.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

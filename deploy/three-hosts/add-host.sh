@@ -1,6 +1,6 @@
 #!/bin/sh
 # Adds a host to the cluster of this host's service. Run it as root. The new host needs the installed unit, and must let
-# root log in over SSH. See docs/deployment.md#three-hosts.
+# root log in over SSH. See docs/operations/deployment.md#three-hosts.
 set -eu
 
 case ${1:-} in

@@ -73,7 +73,7 @@ function exampleMap(spec: MapOption, path: Path, indent: string): string[] {
   if (spec.variants !== undefined) {
     const types = Object.keys(spec.variants).join(', ')
     return comment(
-      `One key for each ${spec.entryName}. docs/configuration-reference.md lists the options of each type (${types}).`,
+      `One key for each ${spec.entryName}. docs/reference/configuration.md lists the options of each type (${types}).`,
       indent,
     )
   }

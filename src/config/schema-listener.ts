@@ -12,7 +12,7 @@ export const LISTENER_OPTIONS = {
     default: 'tcp',
     choices: LISTENER_TYPES,
     sentence:
-      'Transport of the listener. With http and https, devices publish by POST instead of MQTT (docs/http-devices.md).',
+      'Transport of the listener. With http and https, devices publish by POST instead of MQTT (docs/applications/http-devices.md).',
   },
   host: { type: 'string', default: '127.0.0.1', sentence: 'Address to listen on; 0.0.0.0 or :: for all.' },
   ipv6Only: {
@@ -207,7 +207,7 @@ export const LISTENER_OPTIONS = {
         default: 'off',
         choices: ['off', 'cn', 'fields'],
         sentence:
-          'Takes client certificates from the PROXY v2 header of `trustedProxies`, which end TLS: the common name, or further fields too (docs/proxies.md).',
+          'Takes client certificates from the PROXY v2 header of `trustedProxies`, which end TLS: the common name, or further fields too (docs/operations/proxies.md).',
       },
       minVersion: {
         type: 'choice',

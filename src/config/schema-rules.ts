@@ -74,7 +74,7 @@ export const RULES_OPTION = {
   reload: 'always',
   entryName: 'rule',
   max: 10_000,
-  sentence: 'Rules that change, check or react to messages, in their running order. See docs/rules.md.',
+  sentence: 'Rules that change, check or react to messages, in their running order. See docs/applications/rules.md.',
   entries: {
     ...RULE_OPTIONS,
     tenant: { type: 'string', default: DEFAULT_TENANT, sentence: 'Tenant whose messages the rule sees.' },

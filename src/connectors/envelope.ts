@@ -1,4 +1,4 @@
-/** The JSON form in which the Kafka and HTTP connectors send messages and client events. docs/connector-http.md describes it. */
+/** The JSON form in which the Kafka and HTTP connectors send messages and client events. docs/applications/connector-http.md describes it. */
 
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../base/bytes/binary.ts'

@@ -1,4 +1,4 @@
-/** The topics and the payload of presence: the broker's record of whether a client is online (docs/presence.md). */
+/** The topics and the payload of presence: the broker's record of whether a client is online (docs/applications/presence.md). */
 import { asBuffer } from '../base/bytes/binary.ts'
 import type { Message } from './message.ts'
 import { cutToFit, encodeDisallowed } from './topic.ts'

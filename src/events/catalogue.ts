@@ -1,7 +1,7 @@
 import { BrokerError } from '../base/errors.ts'
 
 /**
- * The catalogue of all events that the broker emits through {@link EventBus}. docs/events.md is generated from it.
+ * The catalogue of all events that the broker emits through {@link EventBus}. docs/reference/events.md is generated from it.
  *
  * An event's type says what happened, and `detail.reason` why. `level` is the log level at which it is written, and
  * `sentence` is its description and log message.
@@ -24,7 +24,7 @@ interface EventSpec {
 
 /**
  * The reasons for dropping a message. Drops are always counted, by tenant and reason. The comments are copied to
- * docs/events.md.
+ * docs/reference/events.md.
  */
 export const DROP_REASONS = [
   'slow-consumer', // QoS 0 only: the subscriber's send buffer is full

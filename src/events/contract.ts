@@ -2,7 +2,7 @@
 import type { TenantId } from '../domain/ids.ts'
 import type { EventType } from './catalogue.ts'
 
-/** An event about a client or a message. The types are listed in docs/events.md. */
+/** An event about a client or a message. The types are listed in docs/reference/events.md. */
 export interface BrokerEvent {
   type: EventType
   tenant: TenantId

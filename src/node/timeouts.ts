@@ -46,11 +46,11 @@ import { KNOWN_MS_MAX } from '../rpc/no-response.ts'
 import { BROADCAST_MS_MAX, ROUND_MS_MAX } from '../rpc/peers/batch-pacer.ts'
 import { LATE_MS } from './wills.ts'
 
-/** docs/exceptions.md: within this time, writes resume after a node's failure, and a node that is cut off refuses them. */
+/** docs/start/exceptions.md: within this time, writes resume after a node's failure, and a node that is cut off refuses them. */
 const FAILOVER_MS = 5_000
 /** The usual time for which an MQTT client waits for its CONNACK. */
 const CLIENT_TIMEOUT_MS = 30_000
-/** docs/deployment.md: the longest supported round trip between two nodes. */
+/** docs/operations/deployment.md: the longest supported round trip between two nodes. */
 const ROUND_TRIP_MS_MAX = 150
 /** The number of `BatchPacer` rounds that a write passes. */
 const ROUNDS_PER_WRITE = 5

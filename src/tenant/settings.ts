@@ -20,7 +20,7 @@ export const SETTINGS = {
   ...COUNT_QUOTA_SETTINGS,
 } as const
 
-/** The tenant settings, grouped by subject in the same way as in docs/tenant-settings.md. */
+/** The tenant settings, grouped by subject in the same way as in docs/reference/tenant-settings.md. */
 export const SETTING_GROUPS = {
   protocol: PROTOCOL_SETTINGS,
   client: CLIENT_SETTINGS,

@@ -42,6 +42,6 @@ test.each(RELEASES.filter(hasStreams))(
 )
 
 test('the upgrade guide lists every correction', () => {
-  const guide = ['CHANGELOG.md', 'docs/upgrading.md'].map((path) => readFileSync(path, 'utf8')).join('\n')
+  const guide = ['CHANGELOG.md', 'docs/operations/upgrading.md'].map((path) => readFileSync(path, 'utf8')).join('\n')
   expect(CORRECTIONS.filter(({ documented }) => !guide.includes(documented))).toEqual([])
 })

@@ -23,7 +23,7 @@ async function recordInterface(name: Release, release: Installation, scratch: st
   const listed = (file: string, pattern: RegExp) => readFileSync(join(release.root, file), 'utf8').match(pattern)!
   const [events, metrics] = isFirst(name)
     ? ['build/types/plugin/events.d.ts', 'src/node/metrics/README.md']
-    : ['build/types/events/catalogue.d.ts', 'docs/metrics.md']
+    : ['build/types/events/catalogue.d.ts', 'docs/reference/metrics.md']
   const eventTypes = listed(events, /(?<=^ {4}readonly ')[\w.-]+(?=':)/gm)
   const documentedMetrics = listed(metrics, /(?<=^\| `)flockmq_\w+/gm)
   const config = await recordConfigValues(release)

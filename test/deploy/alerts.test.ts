@@ -38,7 +38,9 @@ function install(from: Pem, to: Pem): void {
 
 /** Applies the example rules of the manual, and keeps publishing messages that they refuse and drop. */
 async function discardByRules(node: NodeProcess): Promise<() => Promise<void>> {
-  const examples = blocksOf(readFileSync('docs/rules.md', 'utf8')).find(({ content }) => content.includes('require:'))!
+  const examples = blocksOf(readFileSync('docs/applications/rules.md', 'utf8')).find(({ content }) =>
+    content.includes('require:'),
+  )!
   const file = join(temporaryDirectory(), 'rules.yml')
   writeFileSync(file, `${examples.content}  - { name: noise, filter: "noise/#", drop: true }\n`)
   await node.runUntilOk('rules', 'apply', file)

@@ -50,13 +50,13 @@ function skipsArm64(): boolean {
     ...(existsSync(ARM64_NODE) ? [] : ['ARM64_NODE_DIR']),
   ]
   if (missing.length > 0) {
-    console.warn(`The arm64 tests are skipped. Missing: ${missing.join(', ')} (see docs/contributing.md)`)
+    console.warn(`The arm64 tests are skipped. Missing: ${missing.join(', ')} (see docs/contributing/README.md)`)
   }
   return missing.length > 0
 }
 
 function tutorialStep(title: string): string {
-  const steps = readFileSync('docs/tutorial.md', 'utf8').split(/^(?=## )/m)
+  const steps = readFileSync('docs/start/tutorial.md', 'utf8').split(/^(?=## )/m)
   const step = steps.find((each) => each.split('\n')[0]!.includes(title))
   expect(step, `the tutorial's step "${title}"`).toBeDefined()
   return step!

@@ -15,7 +15,7 @@ export type Balancer = 'haproxy' | 'nginx'
 /** Whether a test is skipped because the program is missing. It never is in CI. */
 export function lacks(balancer: Balancer): boolean {
   if (process.env.CI || spawnSync(balancer, ['-v'], { env }).status === 0) return false
-  console.warn(`A test is skipped. It needs ${balancer} (see docs/contributing.md)`)
+  console.warn(`A test is skipped. It needs ${balancer} (see docs/contributing/README.md)`)
   return true
 }
 

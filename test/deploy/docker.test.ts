@@ -1,4 +1,4 @@
-/** Runs the commands of docs/docker.md against a mock of Docker that starts real nodes and a real HAProxy. */
+/** Runs the commands of docs/operations/docker.md against a mock of Docker that starts real nodes and a real HAProxy. */
 import { spawnSync } from 'node:child_process'
 import { X509Certificate } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -16,7 +16,7 @@ import { expectAcceptance } from './acceptance.ts'
 import { shellLine } from './containers.ts'
 import { currentImage, MockDocker } from './mock-docker.ts'
 
-const SECTIONS = readFileSync('docs/docker.md', 'utf8').split(/^##+ /m)
+const SECTIONS = readFileSync('docs/operations/docker.md', 'utf8').split(/^##+ /m)
 const DAY_MS = 86_400_000
 const canRun = Network.unavailableReason() === null && spawnSync('haproxy', ['-v']).status === 0
 

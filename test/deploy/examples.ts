@@ -18,7 +18,7 @@ export const textOf = (path: string): string => readFileSync(join('deploy', path
 
 /** The section of the deployment pages under the given second-level heading. */
 export function guideSection(heading: string): string {
-  const pages = ['docs/deployment.md', 'docs/docker.md', 'docs/kubernetes.md']
+  const pages = ['docs/operations/deployment.md', 'docs/operations/docker.md', 'docs/operations/kubernetes.md']
   const sections = pages.flatMap((page) => readFileSync(page, 'utf8').split(/^## /m))
   const section = sections.find((text) => text.startsWith(`${heading}\n`))
   if (section === undefined) throw new Error(`No deployment page has the section "${heading}"`)

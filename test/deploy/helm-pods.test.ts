@@ -169,7 +169,7 @@ describe.skipIf(!canRun && !process.env.CI)('the pods of the chart (skipped with
     const hook = highest.preStop()
     await hook.waitFor(/^Stopping flockmq-2 leaves .* without a quorum/m)
     const [, wayOut] = /^kubectl exec flockmq-2 -- (flockmq stop .*)$/m.exec(
-      readFileSync('docs/kubernetes.md', 'utf8'),
+      readFileSync('docs/operations/kubernetes.md', 'utf8'),
     )!
     expect(await highest.exec(wayOut!).finished).toMatchObject({ code: 0 })
     await running.get(highest)!.finished

@@ -15,7 +15,9 @@ import { type Pod, Pods } from './pods.ts'
 import { unlessClosed } from './unless-closed.ts'
 
 const READ_TOKEN = 'read-9b1deb4d3b7d4bad'
-const MANUAL = /^### Scale down\n[\s\S]*?```sh\n([\s\S]*?)```/m.exec(readFileSync('docs/kubernetes.md', 'utf8'))![1]!
+const MANUAL = /^### Scale down\n[\s\S]*?```sh\n([\s\S]*?)```/m.exec(
+  readFileSync('docs/operations/kubernetes.md', 'utf8'),
+)![1]!
 /** How a decommission is refused while another node does not respond. */
 const NODE_UNREACHABLE = /no reachable replica|live node|requires --yes/
 const directory = mkdtempSync(join(tmpdir(), 'flockmq-scaling-'))

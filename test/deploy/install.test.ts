@@ -74,7 +74,7 @@ describe('the tarball, installed globally', () => {
 
   test('has no dead link', () => {
     const pages = files.filter((path) => path.endsWith('.md'))
-    expect(pages).toContain('docs/embedding.md')
+    expect(pages).toContain('docs/applications/embedding.md')
     expect(pages).toContain('deploy/README.md')
     const broken = pages.flatMap((page) => {
       return brokenLinks(join(root, page), readFileSync(join(root, page), 'utf8')).map((link) => `${page}: ${link}`)
@@ -152,8 +152,10 @@ describe('a CommonJS project with the tarball', () => {
     )
   }, INSTALL_MS_MAX)
 
-  test('passes the Jest example in docs/embedding.md without a configuration', async () => {
-    const [, example] = /```js\n(\/\/ broker\.test\.js\n[\s\S]*?)```/.exec(readFileSync('docs/embedding.md', 'utf8'))!
+  test('passes the Jest example in docs/applications/embedding.md without a configuration', async () => {
+    const [, example] = /```js\n(\/\/ broker\.test\.js\n[\s\S]*?)```/.exec(
+      readFileSync('docs/applications/embedding.md', 'utf8'),
+    )!
     writeFileSync(join(project, 'broker.test.js'), example!)
     writeFileSync(join(project, 'engines.test.js'), JEST_ENGINES)
     // The report goes to a file, because the broker may log a warning to standard output, such as a stall.
@@ -209,7 +211,7 @@ describe('the other ways to install', { timeout: INSTALL_MS_MAX }, () => {
     await expectInstalled()
   })
 
-  test('a project with a git dependency type-checks and passes the example in docs/embedding.md', async () => {
+  test('a project with a git dependency type-checks and passes the example in docs/applications/embedding.md', async () => {
     const project = directory('project')
     writeFileSync(join(project, 'package.json'), JSON.stringify({ type: 'module' }))
     await run(project, 'npm', 'install', `--prefix=${project}`, repository)
@@ -218,7 +220,9 @@ describe('the other ways to install', { timeout: INSTALL_MS_MAX }, () => {
       rmSync(join(project, 'node_modules', name), { recursive: true, force: true })
       symlinkSync(resolve('node_modules', name), join(project, 'node_modules', name))
     }
-    const [, example] = /```ts\n(\/\/ broker\.test\.ts\n[\s\S]*?)```/.exec(readFileSync('docs/embedding.md', 'utf8'))!
+    const [, example] = /```ts\n(\/\/ broker\.test\.ts\n[\s\S]*?)```/.exec(
+      readFileSync('docs/applications/embedding.md', 'utf8'),
+    )!
     writeFileSync(join(project, 'broker.test.ts'), example!)
     const timeouts = [`--testTimeout=${EXAMPLE_MS_MAX}`, `--hookTimeout=${EXAMPLE_MS_MAX}`]
     expect(await run(project, resolve('node_modules/.bin/vitest'), 'run', ...timeouts)).toMatch(/Tests +2 passed/)

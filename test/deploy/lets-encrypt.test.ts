@@ -1,4 +1,4 @@
-/** Follows docs/lets-encrypt.md with certbot and Pebble, and checks the deploy hook on its own. */
+/** Follows docs/security/tls.md#lets-encrypt with certbot and Pebble, and checks the deploy hook on its own. */
 import { execFileSync, spawnSync } from 'node:child_process'
 import {
   chmodSync,
@@ -85,7 +85,7 @@ describe.skipIf(process.platform !== 'linux')('the deploy hook', () => {
 
 /** Returns the page's blocks of one language, with the paths and the group of this test. */
 function pageBlocks(language: string): string[] {
-  const page = read('docs/lets-encrypt.md')
+  const page = read('docs/security/tls.md')
     .replaceAll('/opt/flockmq', resolve('.'))
     .replaceAll('/etc/flockmq', path('etc'))
     .replaceAll(".pem flockmq'", `.pem ${SERVICE_ID}'`)

@@ -1,5 +1,5 @@
 /**
- * The `docker` commands of docs/docker.md, on real processes in network and mount namespaces. It ignores resource limits,
+ * The `docker` commands of docs/operations/docker.md, on real processes in network and mount namespaces. It ignores resource limits,
  * and resolves names by /etc/hosts. The tests in guest/ cover those under Docker itself.
  */
 import { spawn } from 'node:child_process'

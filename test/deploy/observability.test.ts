@@ -19,7 +19,7 @@ const variables: string[] = dashboard.templating.list.flatMap(
   ({ query }: Document) => /\((.+)\)/.exec(query)?.[1] ?? [],
 )
 const collector: Document = parse(
-  /^## OpenTelemetry\n[\s\S]*?```yaml\n([\s\S]*?)```/m.exec(readFileSync('docs/metrics.md', 'utf8'))![1]!,
+  /^## OpenTelemetry\n[\s\S]*?```yaml\n([\s\S]*?)```/m.exec(readFileSync('docs/reference/metrics.md', 'utf8'))![1]!,
 )
 
 /** Labels that Prometheus adds to every series. */

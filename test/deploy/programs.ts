@@ -4,6 +4,7 @@ import { spawnSync } from 'node:child_process'
 export function skipsWithout(...programs: string[]): boolean {
   if (process.env.CI) return false
   const missing = programs.filter((name) => spawnSync('sh', ['-c', 'command -v "$0"', name]).status !== 0)
-  if (missing.length > 0) console.warn(`Tests are skipped. Missing: ${missing.join(', ')} (see docs/contributing.md)`)
+  if (missing.length > 0)
+    console.warn(`Tests are skipped. Missing: ${missing.join(', ')} (see docs/contributing/README.md)`)
   return missing.length > 0
 }

@@ -1,4 +1,4 @@
-/** Runs the examples of docs/proxies.md as they are written, apart from their ports. */
+/** Runs the examples of docs/operations/proxies.md as they are written, apart from their ports. */
 import { execSync } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -13,7 +13,7 @@ import { freePort } from '../support/free-ports.ts'
 import { until } from '../support/wait.ts'
 import { lacks, runBalancer } from './balancers.ts'
 
-const MANUAL = readFileSync('docs/proxies.md', 'utf8')
+const MANUAL = readFileSync('docs/operations/proxies.md', 'utf8')
 const HEADER = 'PROXY TCP4 192.0.2.1 127.0.0.1 40000 1884\r\n'
 
 function example(section: string, language: string): string {

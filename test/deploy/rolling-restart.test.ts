@@ -14,7 +14,7 @@ import { type Balancer, composeHaproxy, lacks, leastConnNginx, runBalancer, stic
 
 const DEVICES = 45
 const LOGIN = { username: 'device', password: 'secret' }
-const RESTART = /^flockmq safe-to-stop .*$/m.exec(readFileSync('docs/operations.md', 'utf8'))![0]
+const RESTART = /^flockmq safe-to-stop .*$/m.exec(readFileSync('docs/operations/monitoring.md', 'utf8'))![0]
 
 const PAHO_DEVICE = `
 import sys

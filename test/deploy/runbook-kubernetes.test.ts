@@ -1,4 +1,4 @@
-/** Follows docs/disaster-recovery.md on the pods of the Helm chart. */
+/** Follows docs/repair/disaster-recovery.md on the pods of the Helm chart. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

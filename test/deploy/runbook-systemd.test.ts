@@ -1,4 +1,4 @@
-/** Follows docs/disaster-recovery.md on one host, whose configuration has a users file and names no data directory. */
+/** Follows docs/repair/disaster-recovery.md on one host, whose configuration has a users file and names no data directory. */
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'

@@ -13,7 +13,12 @@ const DEVICE = { clientId: 'device', clean: false, properties: { sessionExpiryIn
 
 /** Returns the code blocks under a heading. */
 export function stepsOf(heading: string): string[] {
-  const pages = ['docs/backup.md', 'docs/disaster-recovery.md', 'docs/kubernetes.md', 'docs/deployment.md']
+  const pages = [
+    'docs/operations/backup.md',
+    'docs/repair/disaster-recovery.md',
+    'docs/operations/kubernetes.md',
+    'docs/operations/deployment.md',
+  ]
   const sections = pages.flatMap((page) => readFileSync(page, 'utf8').split(/^#+ /m))
   return blocksOf(sections.find((text) => text.startsWith(`${heading}\n`))!).map(({ content }) => content)
 }

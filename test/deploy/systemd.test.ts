@@ -1,4 +1,4 @@
-/** Follows docs/deployment.md, with the commands of the page. */
+/** Follows docs/operations/deployment.md, with the commands of the page. */
 import { join } from 'node:path'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { stringify } from 'yaml'

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import { onTestFinished, test } from 'vitest'
 import { blocksOf, Terminal } from './run-page.ts'
 
-const SECTION = readFileSync('docs/availability.md', 'utf8')
+const SECTION = readFileSync('docs/operations/availability.md', 'utf8')
   .split(/^## /m)
   .find((text) => text.startsWith('Stage a partition\n'))!
 const [UNSHARE, ...FLAGS] = blocksOf(SECTION)[0]!.content.trim().split(' ') as [string, ...string[]]

@@ -4,7 +4,7 @@ import { Terminal } from './run-page.ts'
 
 test('the commands of the page on certificates work', async () => {
   const terminal = await Terminal.open()
-  await terminal.runPage(readFileSync('docs/certificates.md', 'utf8'))
+  await terminal.runPage(readFileSync('docs/security/tls.md', 'utf8'))
   const { stdout } = await terminal.run('openssl verify -x509_strict -CAfile both.pem new.pem tls-cert.pem')
   expect(stdout).toBe('new.pem: OK\ntls-cert.pem: OK\n')
 })

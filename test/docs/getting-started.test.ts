@@ -6,7 +6,9 @@ const read = (path: string): string => readFileSync(path, 'utf8')
 const firstBlockOf = (path: string): string => blocksOf(read(path))[0]!.content
 
 test('the tutorial installs the command as the installation page does', () => {
-  expect(`${firstBlockOf('docs/tutorial.md')}flockmq --version\n`).toBe(firstBlockOf('docs/installation.md'))
+  expect(`${firstBlockOf('docs/start/tutorial.md')}flockmq --version\n`).toBe(
+    firstBlockOf('docs/start/installation.md'),
+  )
 })
 
 test('the README starts a broker without installing the command', () => {
@@ -14,7 +16,7 @@ test('the README starts a broker without installing the command', () => {
 })
 
 // An interactive zsh passes a comment to the command as arguments.
-test.each(['README.md', 'docs/tutorial.md', 'docs/getting-started.md', 'docs/installation.md'])(
+test.each(['README.md', 'docs/start/tutorial.md', 'docs/start/tutorial.md', 'docs/start/installation.md'])(
   'the commands of %s have no comments, so that they can be pasted into zsh',
   (path) => {
     const commands = blocksOf(read(path)).filter(({ language }) => language === 'sh')
@@ -24,5 +26,5 @@ test.each(['README.md', 'docs/tutorial.md', 'docs/getting-started.md', 'docs/ins
 )
 
 test('the commands of the getting-started page succeed and print what it shows', async () => {
-  await runPage(read('docs/getting-started.md'))
+  await runPage(read('docs/start/tutorial.md'))
 })

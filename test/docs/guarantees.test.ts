@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { runPage } from './run-page.ts'
 
-const PAGE = readFileSync('docs/guarantees.md', 'utf8')
-const EXCEPTIONS = readFileSync('docs/exceptions.md', 'utf8')
+const PAGE = readFileSync('docs/start/guarantees.md', 'utf8')
+const EXCEPTIONS = readFileSync('docs/start/exceptions.md', 'utf8')
 
 test('every exception is labelled with a listed cause, and every cause is used', () => {
   const [overview, details] = EXCEPTIONS.split('\n## Exceptions to several promises\n')

@@ -9,8 +9,10 @@ const broken = (paths: string[]): string[] => brokenLinks('README.md', paths.map
 
 test('the index lists every page', () => {
   const index = read('docs/README.md')
-  const pages = readdirSync('docs').filter((name) => name.endsWith('.md') && name !== 'README.md')
-  expect(pages).toContain('tutorial.md')
+  const pages = readdirSync('docs', { recursive: true, encoding: 'utf8' })
+    .map((name) => name.replaceAll('\\', '/'))
+    .filter((name) => name.endsWith('.md') && name !== 'README.md')
+  expect(pages).toContain('start/tutorial.md')
   expect(pages.filter((name) => !index.includes(`](${name})`))).toEqual([])
 })
 
@@ -18,8 +20,8 @@ test('the source and the deployment files name existing pages and headings', () 
   const named = ['conf', 'deploy', 'proto', 'src']
     .flatMap((directory) => readdirSync(directory, { recursive: true, withFileTypes: true }))
     .filter((entry) => entry.isFile())
-    .flatMap((entry) => read(join(entry.parentPath, entry.name)).match(/\bdocs\/[\w-]+\.md(#[\w-]+)?/g) ?? [])
+    .flatMap((entry) => read(join(entry.parentPath, entry.name)).match(/\bdocs\/[\w/-]+\.md(#[\w-]+)?/g) ?? [])
   const paths = [...new Set(named)]
-  expect(paths).toContain('docs/disaster-recovery.md')
+  expect(paths).toContain('docs/repair/disaster-recovery.md')
   expect(broken(paths)).toEqual([])
 })

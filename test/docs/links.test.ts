@@ -15,7 +15,7 @@ const FILES = [
 ]
 
 test('every relative link and anchor resolves', () => {
-  expect(FILES).toContain(join('docs', 'getting-started.md'))
+  expect(FILES).toContain(join('docs', 'start', 'tutorial.md'))
   const broken = FILES.flatMap((file) => {
     return brokenLinks(file, readFileSync(file, 'utf8')).map((link) => `${file}: ${link}`)
   })
@@ -35,8 +35,8 @@ test('missing files and missing or ambiguous anchors are reported, and code and 
     '## A `unique` heading, once',
     '[a](#the-first-heading-twice) [b](#the-first-heading-twice-1) [m](#a-unique-heading-once)',
     '<a id="moved"></a> <a id="again"></a> <a id="again"></a> [n](#moved) [o](#again)',
-    '[c](concepts.md#glossary) [d](../deploy)',
-    '[`e`](missing.md) [f](concepts.md#missing) [g](#comment) [h](untitled.md "title")',
+    '[c](start/concepts.md#glossary) [d](../deploy)',
+    '[`e`](missing.md) [f](start/concepts.md#missing) [g](#comment) [h](untitled.md "title")',
     '`[i](code.md)` [j](https://example.org/missing)',
     '```sh',
     '# comment',
@@ -49,7 +49,7 @@ test('missing files and missing or ambiguous anchors are reported, and code and 
     '#the-first-heading-twice-1',
     '#again',
     'missing.md',
-    'concepts.md#missing',
+    'start/concepts.md#missing',
     '#comment',
     'untitled.md',
     'reference.md',

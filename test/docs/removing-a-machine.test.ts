@@ -1,4 +1,4 @@
-/** Follows docs/removing-a-machine.md on the tutorial's cluster, and tries the old secrets before and afterwards. */
+/** Follows docs/security/incidents.md#removing-a-machine on the tutorial's cluster, and tries the old secrets before and afterwards. */
 import { once } from 'node:events'
 import { cpSync, readFileSync } from 'node:fs'
 import { connect as connectHttp2 } from 'node:http2'
@@ -64,7 +64,7 @@ async function ticketFrom({ address }: Host, ca: string): Promise<Buffer> {
 }
 
 async function followPage(hosts: Hosts, terminals: Terminal[]): Promise<void> {
-  const [prepare, restart, review] = blocksOf(readFileSync('docs/removing-a-machine.md', 'utf8'))
+  const [prepare, restart, review] = blocksOf(readFileSync('docs/security/incidents.md', 'utf8'))
   const { nodes, ...first } = await tutorialCluster(hosts)
   const [alpha, beta, gamma] = nodes
   const expectAccess = async (secrets: Secrets, isGranted: boolean) => {
@@ -91,7 +91,7 @@ async function followPage(hosts: Hosts, terminals: Terminal[]): Promise<void> {
     await terminals.at(-1)!.run(`cd '${host.directory}'`)
   }
   const { stdout, stderr } = await terminals[0]!.run(prepare!.content)
-  expect(stdout + stderr).toContain('docs/removing-a-machine.md')
+  expect(stdout + stderr).toContain('docs/security/incidents.md')
   cpSync(beta.path('rotation'), gamma.path('rotation'), { recursive: true })
   beta.write('tls-ca-key.pem', alpha.read('tls-ca-key.pem'))
   for (const round of ['round-1', 'round-2', 'round-3']) {

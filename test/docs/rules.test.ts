@@ -8,7 +8,7 @@ import { TEMPLATE_LENGTH_MAX } from '../../src/rules/text-template.ts'
 import { SETTINGS } from '../../src/tenant/index.ts'
 import { runPage } from './run-page.ts'
 
-const PAGE = readFileSync('docs/rules.md', 'utf8')
+const PAGE = readFileSync('docs/applications/rules.md', 'utf8')
 
 /** Returns the rows of the table whose first column has this title. */
 function rowsOf(title: string): string[][] {

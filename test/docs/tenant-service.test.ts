@@ -1,4 +1,4 @@
-/** Follows docs/tenant-service.md on three nodes. They run in a network namespace, where the page's ports are free. */
+/** Follows docs/operations/tenant-service.md on three nodes. They run in a network namespace, where the page's ports are free. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -26,7 +26,7 @@ test.skipIf(Network.unavailableReason() !== null).each(['bash', 'zsh'])(
         if (holder !== null) process.kill(holder.pid, 'SIGKILL')
       }
     })
-    const output = await terminal.runPage(readFileSync('docs/tenant-service.md', 'utf8'))
+    const output = await terminal.runPage(readFileSync('docs/operations/tenant-service.md', 'utf8'))
     expect(output).not.toMatch(/^(flockmq: warning|curl:|jq:)/m)
   },
   2 * RUN_MS_MAX,

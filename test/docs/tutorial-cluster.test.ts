@@ -10,7 +10,7 @@ import { Terminal } from './run-page.ts'
 
 const HOSTS = ['alpha', 'beta', 'gamma']
 /** The page allows time for the load to begin. The test waits for its messages instead. */
-const PAGE = readFileSync('docs/tutorial.md', 'utf8')
+const PAGE = readFileSync('docs/start/tutorial.md', 'utf8')
   .replace('sleep 15;', "flockmq sub --api -t 'bench/+/data/#' --count 500 > /dev/null;")
   // The search is kept short, and its target does not depend on the machine's speed.
   .replace('--target-ms 500', '--target-ms 60000 --rate 20 --max-rate 40')

@@ -10,7 +10,7 @@ import { PostgresServer, skipsPostgres } from '../support/postgres.ts'
 import { until } from '../support/wait.ts'
 import { blocksOf, Terminal } from './run-page.ts'
 
-const PAGE = readFileSync('docs/tutorial.md', 'utf8')
+const PAGE = readFileSync('docs/start/tutorial.md', 'utf8')
 /** The condition for which each `sleep` of the page allows time. The test waits for that instead. */
 const SLEEPS: Record<string, string> = {
   'sleep 2': 'flockmq presence show sensor-3 | grep offline > /dev/null',

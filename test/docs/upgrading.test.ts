@@ -5,7 +5,7 @@ import { expect, test } from 'vitest'
 import { isInHistory, obtainRelease, RELEASES } from '../compat/release.ts'
 import { Terminal } from './run-page.ts'
 
-const page = readFileSync('docs/upgrading.md', 'utf8')
+const page = readFileSync('docs/operations/upgrading.md', 'utf8')
 const PREVIOUS = RELEASES.at(-1)!
 
 test.runIf(isInHistory(PREVIOUS))(

@@ -11,7 +11,7 @@ test('the lock file and the chart have the version of the package', () => {
 })
 
 test('every image tag and package file has that version', () => {
-  const pages = readdirSync('docs').filter((name) => name.endsWith('.md'))
+  const pages = readdirSync('docs', { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith('.md'))
   const manifests = readdirSync('deploy/kubernetes', { recursive: true, encoding: 'utf8' })
     .filter((name) => name.endsWith('.yml'))
     .map((name) => `deploy/kubernetes/${name}`)

@@ -4,7 +4,7 @@
  */
 type Tests = Readonly<Record<string, readonly [string, ...string[]]>>
 
-/** By the headings of the promises in docs/exceptions.md. */
+/** By the headings of the promises in docs/start/exceptions.md. */
 export const GUARANTEES: Tests = {
   'A cluster behaves like one simple broker': [
     'simulation/reference/simulated',

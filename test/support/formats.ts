@@ -7,7 +7,7 @@ import type { Codec } from '../../src/rpc/index.ts'
  *
  * If such a test fails, a format has changed, and this build cannot work with others. Never replace the expected bytes.
  * A field that older releases can ignore may be appended. Any other change needs a new format version, written only
- * behind a feature gate once all nodes can read it (see docs/upgrading.md). Keep the old bytes here, with `encode`
+ * behind a feature gate once all nodes can read it (see docs/operations/upgrading.md). Keep the old bytes here, with `encode`
  * null, for as long as they can exist on a disk or on the wire.
  */
 const ADVICE =

@@ -25,7 +25,7 @@ export const POSTGRES_USER = { user: 'flock', password: 'postgres-secret', datab
 export function skipsPostgres(): boolean {
   if (process.env.CI || (BIN !== undefined && PGBOUNCER !== undefined)) return false
   console.warn(
-    "The PostgreSQL tests are skipped. They need Debian's postgresql and pgbouncer (see docs/contributing.md)",
+    "The PostgreSQL tests are skipped. They need Debian's postgresql and pgbouncer (see docs/contributing/README.md)",
   )
   return true
 }
@@ -58,7 +58,7 @@ export class PostgresServer {
 
   /** Creates a database cluster and starts it. Resolves when it accepts connections. */
   static async start(options: PostgresServerOptions = {}): Promise<PostgresServer> {
-    if (BIN === undefined) throw new Error("Debian's postgresql is not installed: see docs/contributing.md")
+    if (BIN === undefined) throw new Error("Debian's postgresql is not installed: see docs/contributing/README.md")
     const server = new PostgresServer(options.ports ?? (await freePorts(2)), options)
     try {
       await server.#initialize()
@@ -92,7 +92,7 @@ export class PostgresServer {
 
   /** Starts PgBouncer in transaction mode, with two server connections per user, and returns the superuser's URL for it. */
   async startPgBouncer(): Promise<string> {
-    if (PGBOUNCER === undefined) throw new Error("Debian's pgbouncer is not installed: see docs/contributing.md")
+    if (PGBOUNCER === undefined) throw new Error("Debian's pgbouncer is not installed: see docs/contributing/README.md")
     await end(this.#bouncer, 'SIGKILL')
     const { user, password } = POSTGRES_USER
     const tls = { client_tls_sslmode: 'allow', client_tls_cert_file: 'server.crt', client_tls_key_file: 'server.key' }

@@ -26,7 +26,7 @@ interface Options extends SiteOptions, PartOptions {
 }
 
 const NODE_PROGRAM = fileURLToPath(new URL('./node.ts', import.meta.url))
-/** The heap limit that docs/deployment.md asks for with 250,000 connections. */
+/** The heap limit that docs/operations/deployment.md asks for with 250,000 connections. */
 const HEAP_FLAG = '--max-old-space-size=8192'
 const PART_NAMES = Object.keys(PARTS) as PartName[]
 const SCOPE =

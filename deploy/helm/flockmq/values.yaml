@@ -1,7 +1,7 @@
 # The name of the resources, instead of one from the release's name. It cannot change after the installation.
 fullnameOverride: ""
 
-# Number of nodes. Decommission a node before you lower it: see docs/kubernetes.md.
+# Number of nodes. Decommission a node before you lower it: see docs/operations/kubernetes.md.
 replicaCount: 3
 
 # Separate nodes that accept the clients. With one or more, the nodes of replicaCount only store data.
@@ -55,17 +55,17 @@ tls:
   # Keep the plaintext listeners on 1883 and 8083 open beside the TLS listeners, and on a LoadBalancer or NodePort service.
   keepPlaintext: false
 
-# Devices publish by HTTP POST, on port 8080, or on 8443 with the settings under `tls`. See docs/http-devices.md.
+# Devices publish by HTTP POST, on port 8080, or on 8443 with the settings under `tls`. See docs/applications/http-devices.md.
 httpDevices:
   enabled: false
 
 # Certificates between nodes. Without them, the cluster secret encrypts their traffic.
-# To add them to a running cluster, see "Encryption between nodes" in docs/secrets.md.
+# To add them to a running cluster, see "Encryption between nodes" in docs/security/overview.md#secrets.
 rpcTls:
   # A Secret with the keys tls.crt, tls.key and ca.crt. Use a CA that signs nothing else.
   secretName: ""
 
-# Broker configuration, merged over the chart's own. See docs/configuration-reference.md.
+# Broker configuration, merged over the chart's own. See docs/reference/configuration.md.
 # Without `init`, it is stored in a ConfigMap, so pass secrets through extraEnv instead.
 config: {}
 
@@ -85,7 +85,7 @@ service:
 # Kubernetes does not allow an upgrade to change these.
 persistence:
   # When empty, a release keeps the size that it has, and a new one gets 40Gi: enough for one stream that holds 10 GiB.
-  # With `helm template` or Argo CD, set it at installation: see docs/kubernetes.md.
+  # With `helm template` or Argo CD, set it at installation: see docs/operations/kubernetes.md.
   size: ""
   # Defaults to the cluster's default storage class.
   storageClass: ""
@@ -141,7 +141,7 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
-# A CronJob that backs up the cluster to a volume, which outlives `helm uninstall`. See docs/backup.md.
+# A CronJob that backs up the cluster to a volume, which outlives `helm uninstall`. See docs/operations/backup.md.
 backup:
   enabled: false
   schedule: "17 */6 * * *"

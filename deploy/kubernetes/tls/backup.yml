@@ -1,4 +1,4 @@
-# Backs up the cluster of flockmq.yml every six hours. See docs/backup.md.
+# Backs up the cluster of flockmq.yml every six hours. See docs/operations/backup.md.
 # Deleting this claim deletes the backups, so do not use `kubectl delete -f` on this file.
 apiVersion: v1
 kind: PersistentVolumeClaim

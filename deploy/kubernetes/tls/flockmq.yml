@@ -1,5 +1,5 @@
 # Three nodes that run the files of `flockmq init`. First create the Secrets `flockmq-init` and `flockmq-config` from
-# those files: see docs/kubernetes.md.
+# those files: see docs/operations/kubernetes.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,4 +1,4 @@
-# An idle pod for `kubectl exec`, with the volume of backup.yml. See docs/disaster-recovery.md.
+# An idle pod for `kubectl exec`, with the volume of backup.yml. See docs/repair/disaster-recovery.md.
 # For `flockmq check`, `salvage` and `recover`, uncomment the three lines of the volume `data`, and name the node's claim.
 apiVersion: apps/v1
 kind: Deployment

@@ -1,6 +1,6 @@
 /**
  * Converts between cluster time, which orders events and measures durations, and civil time, which is what a correct
- * wall clock showed. Every time that enters or leaves the broker passes through this module. See docs/clocks.md.
+ * wall clock showed. Every time that enters or leaves the broker passes through this module. See docs/operations/availability.md#clocks.
  */
 
 import { BrokerError } from '../errors.ts'

@@ -97,7 +97,7 @@ function cannotIssue(section: string, file: string, leaf: PemCertificate): Error
   const lines = isSelfSigned(leaf)
     ? [
         `${section}: "${file}" is self-signed, so clients that trust it accept no other certificate.`,
-        'Pass --copy-key to use it on both nodes, or replace it: see docs/certificates.md#replacing-a-self-signed-certificate-or-a-ca',
+        'Pass --copy-key to use it on both nodes, or replace it: see docs/security/tls.md#replacing-a-self-signed-certificate-or-a-ca',
       ]
     : [
         `${section}: cannot issue a certificate like "${file}": found no key of its CA (${leaf.x509.issuer.replaceAll('\n', ', ')}).`,

@@ -35,7 +35,7 @@ export function checkSink({ type, url, types, tenant }: SinkOptions): string[] {
   if (types.length === 0) problems.push("types: is empty; use '*' for all events")
   for (const pattern of types) {
     if (Object.keys(EVENTS).some((name) => globMatches(pattern, name))) continue
-    problems.push(`types: no event type matches "${pattern}"; see docs/events.md for the list`)
+    problems.push(`types: no event type matches "${pattern}"; see docs/reference/events.md for the list`)
   }
   if (tenant !== null && !isTenantName(tenant)) problems.push(`tenant: "${tenant}" is not a valid tenant name`)
   return problems

@@ -61,7 +61,7 @@ export const DEFINITION = Type.Unsafe<{ type?: unknown; [key: string]: unknown }
     },
     {
       description:
-        'A connector definition, with the same keys as an entry under `connectors` in the configuration file. docs/configuration-reference.md lists the keys of each type.',
+        'A connector definition, with the same keys as an entry under `connectors` in the configuration file. docs/reference/configuration.md lists the keys of each type.',
       additionalProperties: true,
     },
   ),

@@ -1,5 +1,5 @@
 /**
- * Decides which tenants get a ceiling on one node, and how high it is. It is pure. docs/operations.md has the rule in words.
+ * Decides which tenants get a ceiling on one node, and how high it is. It is pure. docs/operations/monitoring.md has the rule in words.
  *
  *     spare space:      threshold ──────────────── half of it ──────────────── 0: the node rejects all writes
  *     ceiling:          the largest queue ───────► 0

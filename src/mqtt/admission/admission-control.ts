@@ -1,6 +1,6 @@
 /**
  * Admission control: limits the arrivals in progress, so that overload slows the node and never stops it. See
- * docs/overload.md.
+ * docs/repair/overload.md.
  *
  *     accept -> [wait] -> TLS -> CONNECT -> [wait] -> authenticate -> attach -> CONNACK -> first requests
  *               TLS waits here      other clients here  '------------------ an arrival ----------------'

@@ -1,5 +1,5 @@
 /**
- * Serves the listeners of type `http` and `https`: see docs/http-devices.md. They accept connections like any other
+ * Serves the listeners of type `http` and `https`: see docs/applications/http-devices.md. They accept connections like any other
  * listener, so limits, PROXY protocol, TLS and workers are the same. The server of `node:http` only parses.
  *
  *     transport -> HttpConnection -> DeviceHandler -> ConnectionLogin -+- POST -> DevicePublisher -> publish stage

@@ -1,4 +1,4 @@
-/** Decides what a user may do with a client id and its stored session. See "Who owns a session" in docs/authentication.md. */
+/** Decides what a user may do with a client id and its stored session. See "Who owns a session" in docs/security/users.md. */
 
 import type { LoginIdentity } from '../../auth/index.ts'
 import { isShared } from '../../domain/topic.ts'

@@ -22,7 +22,7 @@ import type { Damage } from '../../kv/engine/damage.ts'
 import type { RepairPort } from '../../kv/store/lifecycle/repair-port.ts'
 import type { NodeContext } from '../../process/context.ts'
 
-/** The kinds of finding, as docs/damage.md describes them, and whether each calls for a new store. */
+/** The kinds of finding, as docs/repair/damage.md describes them, and whether each calls for a new store. */
 const REPLACES_STORE = {
   store: true,
   record: true,

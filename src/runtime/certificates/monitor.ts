@@ -150,7 +150,7 @@ export class CertificateMonitor {
     if (failure !== undefined) return `the certificate ${state}, and cannot be renewed: ${failure}`
     if (isEarly)
       return `the certificate ${state}: correct the clock, or if it is right, run \`flockmq certs renew\` or replace the certificate`
-    return `the certificate ${state}: put a new one into "${path}"; see docs/certificates.md#renewing-certificates`
+    return `the certificate ${state}: put a new one into "${path}"; see docs/security/tls.md#renewing-certificates`
   }
 
   #logDaily(): void {

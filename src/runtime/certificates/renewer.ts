@@ -23,7 +23,7 @@ import type { CertificateHistory } from './history.ts'
 const NAMES_SHOWN_MAX = 10
 
 const KEY_REMEDY =
-  'Put tls-ca-key.pem beside the certificate of a running node, readable for its user. If the key is lost, see docs/certificates.md#replacing-a-self-signed-certificate-or-a-ca'
+  'Put tls-ca-key.pem beside the certificate of a running node, readable for its user. If the key is lost, see docs/security/tls.md#replacing-a-self-signed-certificate-or-a-ca'
 export const NO_CA_KEY = `no node has the key of its CA. ${KEY_REMEDY}`
 
 export interface RenewerParts {

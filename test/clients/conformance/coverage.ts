@@ -38,7 +38,7 @@ export function listTests(folder: string): NamedTest[] {
   })
 }
 
-/** Renders docs/conformance.md. */
+/** Renders docs/reference/conformance.md. */
 export function render(tests: readonly NamedTest[]): string {
   return [
     INTRODUCTION,
@@ -88,12 +88,12 @@ FlockMQ departs from the specification in these cases.
 | Case | FlockMQ's behaviour | Statement |
 | --- | --- | --- |
 | A QoS 2 packet id is reused before its PUBREL, in a persistent session | If the topic or payload differs, the PUBLISH is a new message and is delivered. A client that has lost its own state would otherwise lose that message. | MQTT-4.3.3-10 in 5.0, MQTT-4.3.3-2 in 3.1.1 |
-| A declared group [requires acknowledgements](groups.md#required-acknowledgements) | It sends every message at QoS 1, even if it was published at QoS 0 or its member had subscribed at QoS 0 earlier. | MQTT-3.8.4-8 and MQTT-4.8.2-3 in 5.0, MQTT-3.8.4-6 in 3.1.1 |
-| A newer message overtakes a retained one, beyond the [bound on waiting](exceptions.md#the-last-retained-message-wins) | The retained message is not sent, because the subscriber would end on the older value. | MQTT-3.3.1-9 in 5.0, MQTT-3.3.1-6 in 3.1.1 |
-| The broker itself has paused a client's reads | That time does not count against the keep-alive. A ping behind [too much unread input](tenants.md#quotas) gets its response only when its turn comes. | MQTT-3.1.2-22 in 5.0, MQTT-3.1.2-24 in 3.1.1 |
-| A queue or a quota is full | Accepted messages can be [dropped](exceptions.md#messages-that-are-dropped-on-purpose), also at QoS 1 and 2. | MQTT-4.5.0-1 |
+| A declared group [requires acknowledgements](../applications/groups.md#required-acknowledgements) | It sends every message at QoS 1, even if it was published at QoS 0 or its member had subscribed at QoS 0 earlier. | MQTT-3.8.4-8 and MQTT-4.8.2-3 in 5.0, MQTT-3.8.4-6 in 3.1.1 |
+| A newer message overtakes a retained one, beyond the [bound on waiting](../start/exceptions.md#the-last-retained-message-wins) | The retained message is not sent, because the subscriber would end on the older value. | MQTT-3.3.1-9 in 5.0, MQTT-3.3.1-6 in 3.1.1 |
+| The broker itself has paused a client's reads | That time does not count against the keep-alive. A ping behind [too much unread input](../operations/tenants.md#quotas) gets its response only when its turn comes. | MQTT-3.1.2-22 in 5.0, MQTT-3.1.2-24 in 3.1.1 |
+| A queue or a quota is full | Accepted messages can be [dropped](../start/exceptions.md#messages-that-are-dropped-on-purpose), also at QoS 1 and 2. | MQTT-4.5.0-1 |
 
-The [exceptions to the guarantees](exceptions.md) list what else can happen when a node fails.
+The [exceptions to the guarantees](../start/exceptions.md) list what else can happen when a node fails.
 
 ## Coverage
 `

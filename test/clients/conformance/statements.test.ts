@@ -1,4 +1,4 @@
-/** Checks that every normative statement is covered and that docs/conformance.md is current. */
+/** Checks that every normative statement is covered and that docs/reference/conformance.md is current. */
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { knownTags, listTests, render, tagsOf } from './coverage.ts'
@@ -35,8 +35,8 @@ test('test titles are unique and use only known tags', () => {
   expect(titles.filter((title, index) => titles.indexOf(title) !== index)).toEqual([])
 })
 
-test('docs/conformance.md is current: run `npm run conformance:table`', () => {
-  expect(readFileSync('docs/conformance.md', 'utf8')).toBe(render(tests))
+test('docs/reference/conformance.md is current: run `npm run conformance:table`', () => {
+  expect(readFileSync('docs/reference/conformance.md', 'utf8')).toBe(render(tests))
 })
 
 test('the page names every statement', () => {

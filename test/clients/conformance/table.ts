@@ -3,7 +3,7 @@ import { basename, dirname } from 'node:path'
 import type { TestModule } from 'vitest/node'
 import { type NamedTest, render } from './coverage.ts'
 
-/** A vitest reporter that writes docs/conformance.md from a run of this folder: `npm run conformance:table`. */
+/** A vitest reporter that writes docs/reference/conformance.md from a run of this folder: `npm run conformance:table`. */
 export default class ConformanceTable {
   onTestRunEnd(modules: readonly TestModule[]): void {
     const broken = modules.filter((module) => module.children.size === 0)
@@ -22,7 +22,7 @@ export default class ConformanceTable {
     }
     // Files finish in any order. The stable sort keeps the tests of each file in source order.
     tests.sort((a, b) => (a.file < b.file ? -1 : a.file > b.file ? 1 : 0))
-    writeFileSync(`${import.meta.dirname}/../../../docs/conformance.md`, render(tests))
-    console.info(`${tests.length} tests are in docs/conformance.md`)
+    writeFileSync(`${import.meta.dirname}/../../../docs/reference/conformance.md`, render(tests))
+    console.info(`${tests.length} tests are in docs/reference/conformance.md`)
   }
 }

@@ -18,7 +18,7 @@ export const PAHO = process.env.PAHO_DIR ?? '/missing'
 /** Whether a test is skipped because its program is not at `path`. It never is in CI. */
 export function skips(name: string, path: string, variable: string): boolean {
   if (process.env.CI || existsSync(path)) return false
-  console.warn(`The ${name} test is skipped. It needs ${name} in $${variable} (see docs/contributing.md)`)
+  console.warn(`The ${name} test is skipped. It needs ${name} in $${variable} (see docs/contributing/README.md)`)
   return true
 }
 

@@ -1,4 +1,4 @@
-/** Runs the code of docs/recipes.md with the real Node-RED, paho-mqtt and mqtt.js. */
+/** Runs the code of docs/applications/clients.md with the real Node-RED, paho-mqtt and mqtt.js. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -9,7 +9,7 @@ import { startBroker, type TestBroker } from '../../support/broker.ts'
 import { until } from '../../support/wait.ts'
 import { PAHO, Program, skips } from './programs.ts'
 
-const PAGE = readFileSync('docs/recipes.md', 'utf8')
+const PAGE = readFileSync('docs/applications/clients.md', 'utf8')
 const NODE_RED = join(process.env.NODE_RED_DIR ?? '/missing', 'node_modules/node-red/red.js')
 const HISTORY = '$stream/t@earliest;prefix/'
 

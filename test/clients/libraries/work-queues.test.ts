@@ -1,4 +1,4 @@
-/** Runs the workers of docs/groups.md with the real mqtt.js and paho-mqtt, on three nodes with TLS and passwords. */
+/** Runs the workers of docs/applications/groups.md with the real mqtt.js and paho-mqtt, on three nodes with TLS and passwords. */
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer } from 'node:net'
@@ -12,7 +12,7 @@ import { repeatIfAllowed } from '../../support/repeat.ts'
 import { until } from '../../support/wait.ts'
 import { PAHO, Program, skips } from './programs.ts'
 
-const PAGE = readFileSync('docs/groups.md', 'utf8').split('\n## Write a worker\n')[1]!
+const PAGE = readFileSync('docs/applications/groups.md', 'utf8').split('\n## Write a worker\n')[1]!
 const QUEUE = `/tenants/default/queues/${encodeURIComponent('$share/workers/jobs/#')}`
 const TOPICS = [1, 2, 3, 4, 5, 6].map((device) => `jobs/${device}`)
 

@@ -3,7 +3,7 @@ import { RELEASES, type Release } from '../release.ts'
 import { type Kind, REFUSED } from './readers.ts'
 
 interface Correction {
-  /** A text from the item of CHANGELOG.md or docs/upgrading.md that tells users about it. */
+  /** A text from the item of CHANGELOG.md or docs/operations/upgrading.md that tells users about it. */
   documented: string
   releases: readonly Release[]
   kinds: readonly Kind[]

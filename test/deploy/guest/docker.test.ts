@@ -1,4 +1,4 @@
-/** Builds the Dockerfile, and follows docs/docker.md with the real Docker and Docker Compose. */
+/** Builds the Dockerfile, and follows docs/operations/docker.md with the real Docker and Docker Compose. */
 import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'

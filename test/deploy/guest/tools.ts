@@ -21,7 +21,7 @@ export function skipsGuest(): boolean {
     ...(existsSync(installed('disk')) ? [] : ['GUEST_DIR']),
   ]
   if (missing.length > 0) {
-    console.warn(`The tests in a guest are skipped. Missing: ${missing.join(', ')} (see docs/contributing.md)`)
+    console.warn(`The tests in a guest are skipped. Missing: ${missing.join(', ')} (see docs/contributing/README.md)`)
   }
   return missing.length > 0
 }

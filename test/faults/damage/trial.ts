@@ -133,7 +133,7 @@ export class Trial {
     await retry(`${victim.name} responds`, () => victim.call('GET', '/status'))
     // A node that knows of its damage refuses to lead.
     if (role === 'leader') await requestLead(victim).catch(() => {})
-    // A record with a valid checksum is served until the scrub has compared it: see docs/damage.md#the-scrub.
+    // A record with a valid checksum is served until the scrub has compared it: see docs/repair/damage.md#the-scrub.
     const read = () => kind === 'record' || Promise.all([victim, this.#third].map((node) => workload.checkReads(node)))
     if (readsFirst) await read()
     await workload.publish(this.#witness, [REPUBLISHED_SENSOR])

@@ -1,4 +1,4 @@
-/** The behaviour of docs/acls.md, checked against every provider of rules. Each has its own listener on one broker. */
+/** The behaviour of docs/security/acls.md, checked against every provider of rules. Each has its own listener on one broker. */
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'

@@ -30,7 +30,7 @@ const fleet = new Fleet({ engine: 'auto', workers: RUNS_LONG_TESTS ? 2 : 1 })
 const file = (name: string, ...blocks: string[]) => writePem(join(fleet.directory, name), ...blocks)
 const config = join(fleet.directory, 'flockmq.yml')
 const node = fleet.add(['-c', config])
-const manual = readFileSync('docs/proxies.md', 'utf8').split('## A proxy that ends TLS')[1]!
+const manual = readFileSync('docs/operations/proxies.md', 'utf8').split('## A proxy that ends TLS')[1]!
 const example = (language: string) => manual.split(`\`\`\`${language}\n`)[1]!.split('```')[0]!
 
 const logins: AuthRequest[] = []

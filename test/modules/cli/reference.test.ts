@@ -1,4 +1,4 @@
-/** Generates the command reference in docs/cli.md. Run this file with `-u` to update the page. */
+/** Generates the command reference in docs/reference/cli.md. Run this file with `-u` to update the page. */
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { createProgram } from '../../../src/cli/program.ts'
@@ -230,11 +230,11 @@ function reference(): string {
   ].join('\n\n')
 }
 
-test('docs/cli.md is current', async () => {
-  const page = readFileSync('docs/cli.md', 'utf8')
+test('docs/reference/cli.md is current', async () => {
+  const page = readFileSync('docs/reference/cli.md', 'utf8')
   expect(page).toContain(MARKER)
   const introduction = page.slice(0, page.indexOf('\n', page.indexOf(MARKER)))
-  await expect(`${introduction}\n\n${reference()}\n`).toMatchFileSnapshot('../../../docs/cli.md')
+  await expect(`${introduction}\n\n${reference()}\n`).toMatchFileSnapshot('../../../docs/reference/cli.md')
 })
 
 test("a command's entry names each of its options, except the usual ones and those of its family", () => {

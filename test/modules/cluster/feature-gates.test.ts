@@ -26,8 +26,8 @@ test('the baseline has the gates of all earlier releases', () => {
   expect(BASELINE_GATES).toEqual(gatesOfRelease('0.8.0'))
 })
 
-test('docs/upgrading.md lists the gates of this release', () => {
-  const section = readFileSync('docs/upgrading.md', 'utf8')
+test('docs/operations/upgrading.md lists the gates of this release', () => {
+  const section = readFileSync('docs/operations/upgrading.md', 'utf8')
     .split('\n## ')
     .find((text) => text.startsWith('Feature gates'))!
   const own = Object.keys(FEATURE_GATES)

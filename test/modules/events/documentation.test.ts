@@ -1,4 +1,4 @@
-/** Checks the event catalogue against the source, and generates the tables of docs/events.md. Update them with `-u`. */
+/** Checks the event catalogue against the source, and generates the tables of docs/reference/events.md. Update them with `-u`. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
@@ -8,7 +8,7 @@ import { disconnectEventReason, refusalEventReason } from '../../../src/mqtt/met
 import { withGeneratedBlocks } from '../config/generated-page.ts'
 import { markdownTable } from '../config/markdown.ts'
 
-const PAGE = 'docs/events.md'
+const PAGE = 'docs/reference/events.md'
 const CATALOGUE = join('events', 'catalogue.ts')
 
 /** Returns all source code except the catalogue itself. */
@@ -45,7 +45,7 @@ test('the reason codes map to exactly the connection reasons in the catalogue', 
 })
 
 test('the comparison with other brokers names only events and reasons that exist', () => {
-  const section = readFileSync('docs/migration.md', 'utf8').split('\n### Events\n')[1]!
+  const section = readFileSync('docs/start/migration.md', 'utf8').split('\n### Events\n')[1]!
   const rows = [...section.matchAll(/^\| `(?:[A-Z0-9_]+|[a-z]+\.[a-z]+)` \| (.*) \|$/gm)]
   expect(rows).toHaveLength(84 + 19)
   for (const [, ours] of rows) {

@@ -249,7 +249,7 @@ test.each([
   [{ type: 'log', types: ['client.*', '*'] }, []],
   [
     { type: 'log', types: ['client.conected'] },
-    ['types: no event type matches "client.conected"; see docs/events.md for the list'],
+    ['types: no event type matches "client.conected"; see docs/reference/events.md for the list'],
   ],
   [{ type: 'log', types: [] }, ["types: is empty; use '*' for all events"]],
   [{ type: 'topic', tenant: 'a/b' }, ['tenant: "a/b" is not a valid tenant name']],

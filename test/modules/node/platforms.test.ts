@@ -1,4 +1,4 @@
-/** The behaviour of other platforms, imitated in real processes. See docs/platforms.md. */
+/** The behaviour of other platforms, imitated in real processes. See docs/start/installation.md#supported-platforms. */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, statfsSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -3,7 +3,7 @@ import { type Message, NO_BYTES, NO_EXPIRY } from '../../../src/domain/message.t
 import { compileRules, parseRules } from '../../../src/rules/compile.ts'
 import type { RuleContext, RuleHost, RuleSet } from '../../../src/rules/contract.ts'
 
-/** The example of docs/rules.md. */
+/** The example of docs/applications/rules.md. */
 export const EXAMPLE = [
   { name: 'legacy', filter: 'old/+/+/data', set: { topic: 'site/{topic[2]}/{topic[1]}/state' } },
   { name: 'stamp', filter: 'site/#', set: { userProperties: { sender: '{clientId}' }, expirySeconds: 3600 } },

@@ -1,4 +1,4 @@
-/** Checks the metrics and `$SYS` topics of a running node against docs/metrics.md. */
+/** Checks the metrics and `$SYS` topics of a running node against docs/reference/metrics.md. */
 import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { readdirSync, readFileSync } from 'node:fs'
@@ -60,7 +60,7 @@ test('the reference has every metric, with its type, labels and help text', asyn
   for (const { name, type, labels } of exposed) expect(rows.get(name)).toEqual({ name, type, labels })
   // Run this test with `-u` to copy changed help texts into the page.
   const help = new Map(exposed.map(({ name, meaning }) => [name, meaning]))
-  await expect(pageWithHelp(help)).toMatchFileSnapshot('../../../docs/metrics.md')
+  await expect(pageWithHelp(help)).toMatchFileSnapshot('../../../docs/reference/metrics.md')
 
   // Metrics that this node does not export in this configuration must at least appear in the source.
   const files = readdirSync('src', { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.ts'))

@@ -1,4 +1,4 @@
-/** Parses the metric reference in docs/metrics.md. */
+/** Parses the metric reference in docs/reference/metrics.md. */
 import { readFileSync } from 'node:fs'
 
 export interface Row {
@@ -9,7 +9,7 @@ export interface Row {
   section: string
 }
 
-const PAGE = readFileSync('docs/metrics.md', 'utf8')
+const PAGE = readFileSync('docs/reference/metrics.md', 'utf8')
 const ROW = /^\| `(flockmq_\w+)`(?: \{([\w, ]*)\})?(?: \((\w+)\))? \| ([^|]+) \|$/gm
 const SECTION_LABELS = /^Unless a row gives its own, the labels are \{(.+)\}\.$/m
 /** The endings of help texts that the page omits: it says once that leaders report stored data, and a row names its labels. */

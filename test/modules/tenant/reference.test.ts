@@ -1,4 +1,4 @@
-/** Generates the tables of docs/tenant-settings.md. Run this file with `-u` to update the page. */
+/** Generates the tables of docs/reference/tenant-settings.md. Run this file with `-u` to update the page. */
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { describeAllowed, formatInteger } from '../../../src/base/options/option-value.ts'
@@ -12,7 +12,7 @@ import { TENANT_SETTINGS } from '../../../src/tenant/settings-tenant.ts'
 import { withGeneratedBlocks } from '../config/generated-page.ts'
 import { markdownTable, markdownText, markdownValues } from '../config/markdown.ts'
 
-const PAGE = 'docs/tenant-settings.md'
+const PAGE = 'docs/reference/tenant-settings.md'
 const TABLES = {
   protocol: PROTOCOL_SETTINGS,
   client: CLIENT_SETTINGS,
@@ -55,7 +55,7 @@ test('no setting needs a restart, as the reference says', () => {
 })
 
 test('the comparison with other brokers names only settings that exist', () => {
-  const page = readFileSync('docs/migration.md', 'utf8')
+  const page = readFileSync('docs/start/migration.md', 'utf8')
   const section = page.split('\n### Tenant settings\n')[1]!.split('no equivalent')[0]!
   const names = [...section.matchAll(/^\| `(\w+)` \|/gm)].map(([, name]) => name)
   expect(names.length).toBeGreaterThan(50)

@@ -1,4 +1,4 @@
-/** The cluster of the example in docs/scaling.md: twelve nodes with four workers each, which are 60 members. */
+/** The cluster of the example in docs/operations/scaling.md: twelve nodes with four workers each, which are 60 members. */
 import { expect, test } from 'vitest'
 import { seeds } from '../simulator/seeds.ts'
 import { Fleet } from './fleet.ts'

@@ -29,7 +29,7 @@ export function skipsKafka(): boolean {
     ...['java', 'kcat'].filter((program) => spawnSync('sh', ['-c', `command -v ${program}`]).status !== 0),
   ]
   if (missing.length > 0) {
-    console.warn(`The Kafka tests are skipped. Missing: ${missing.join(', ')} (see docs/contributing.md)`)
+    console.warn(`The Kafka tests are skipped. Missing: ${missing.join(', ')} (see docs/contributing/README.md)`)
   }
   return missing.length > 0
 }
@@ -62,7 +62,7 @@ export class KafkaServer {
   /** Formats a data directory and starts Kafka. Resolves when it serves requests. */
   static async start(options: KafkaOptions = {}): Promise<KafkaServer> {
     if (!existsSync(JARS))
-      throw new Error("KAFKA_JARS must name the directory of Kafka's jars: see docs/contributing.md")
+      throw new Error("KAFKA_JARS must name the directory of Kafka's jars: see docs/contributing/README.md")
     const server = new KafkaServer(options.ports ?? (await freePorts(4)), options)
     try {
       await server.#format(options)

@@ -27,7 +27,7 @@ two keys of the field. Programs that embed Helm have other names, but also write
 {{- if and $editor (ne (int $live.spec.replicas) $count) -}}
 {{- if ne (dig "metadata" "annotations" "flockmq/replica-count" "" $live) (toString $count) -}}
 {{- $key := list $set.valuesKey "replicaCount" | compact | join "." -}}
-{{- $advice := printf "Add --set %s=%d, or first scale it to %d with kubectl: see \"Scale down\" in docs/kubernetes.md" $key (int $live.spec.replicas) $count -}}
+{{- $advice := printf "Add --set %s=%d, or first scale it to %d with kubectl: see \"Scale down\" in docs/operations/kubernetes.md" $key (int $live.spec.replicas) $count -}}
 {{- fail (printf "%s has scaled the StatefulSet %s to %d pods, but %s is %d. %s" $editor $set.name (int $live.spec.replicas) $key $count $advice) -}}
 {{- end -}}
 {{- $count = int $live.spec.replicas -}}

@@ -14,7 +14,7 @@
 {{- $secrets = lookup "v1" "Secret" $.Release.Namespace . | dig "data" "cluster-secret" "" | b64dec | trim | append $secrets }}
 {{- end }}
 {{- if gt (compact $secrets | uniq | len) 1 }}
-{{- fail (printf "The Secrets %s and %s differ in cluster-secret, so the new pods could not join the others. See \"Installations without init\" in docs/kubernetes.md" $installed $init) }}
+{{- fail (printf "The Secrets %s and %s differ in cluster-secret, so the new pods could not join the others. See \"Installations without init\" in docs/operations/kubernetes.md" $installed $init) }}
 {{- end }}
 {{- end }}
 {{- end }}

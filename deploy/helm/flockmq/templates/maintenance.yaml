@@ -3,7 +3,7 @@
 {{- $own := dict "app.kubernetes.io/name" "flockmq-maintenance" "app.kubernetes.io/instance" .Release.Name }}
 {{- $labels := merge (dict) $own (include "flockmq.labels" . | fromJson) | toJson }}
 {{- $pod := .Values.maintenance.pod }}
-# An idle pod for `kubectl exec`: see docs/disaster-recovery.md.
+# An idle pod for `kubectl exec`: see docs/repair/disaster-recovery.md.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

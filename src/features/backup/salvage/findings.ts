@@ -4,7 +4,7 @@ import type { CopyFindings, Loss } from '../../../kv/engine/salvage/contract.ts'
 import { nameRecord } from '../../mend.ts'
 import { META_RANGE, SALVAGED } from './key-spaces.ts'
 
-/** docs/disaster-recovery.md#salvage explains the kinds. All but `damage` make the result incomplete. */
+/** docs/repair/disaster-recovery.md#salvage explains the kinds. All but `damage` make the result incomplete. */
 export const FINDING_KINDS = ['access', 'missing', 'uncertain', 'rebuilt', 'damage'] as const
 
 export interface Finding {

@@ -172,7 +172,7 @@ export function renewableIn(pem: string): PemCertificate {
   if (leaf.x509.ca) throw invalid("The certificate is a CA's: renew the certificates that it issued")
   if (isSelfSigned(leaf)) {
     throw invalid(
-      'The certificate is self-signed, so clients would reject a renewal: see docs/certificates.md#replacing-a-self-signed-certificate-or-a-ca',
+      'The certificate is self-signed, so clients would reject a renewal: see docs/security/tls.md#replacing-a-self-signed-certificate-or-a-ca',
     )
   }
   return leaf

@@ -45,7 +45,7 @@ export function convertAccess(listeners: readonly Listener[], scope: Scope, conv
     policies.set(listener, policy)
     if (policy.plugin === undefined) continue
     const advice = /go-auth/.test(policy.plugin.value)
-      ? 'for its postgres backend, use plugins.auth: postgres with the same queries (see docs/postgres-auth.md)'
+      ? 'for its postgres backend, use plugins.auth: postgres with the same queries (see docs/security/external-logins.md#users-from-postgresql)'
       : 'choose a plugins.auth that replaces this one'
     const reason = `FlockMQ cannot load mosquitto plugins; ${advice}`
     disableListener(listener, policy.plugin, reason, conversion)

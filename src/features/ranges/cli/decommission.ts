@@ -13,7 +13,7 @@ type DecommissionInfo = Result<'GET /decommission/{node}'>
 type Flags = FlagsOf<typeof addDecommission>
 
 const ACCESS_ADVICE =
-  "its machine still has the cluster's secrets: to end its access, follow docs/removing-a-machine.md"
+  "its machine still has the cluster's secrets: to end its access, follow docs/security/incidents.md#removing-a-machine"
 const POLL_MS = 1_000
 /**
  * After this many consecutive polls that find the decommission blocked, the cause is assumed to be more than a brief

@@ -97,7 +97,7 @@ const SHARES: Record<Exclude<ColumnName, LazyKeySpaceName>, { memtable: number; 
  * `inbox`: writes are spread over all keys, so every flush overlaps all existing files, and leveled compaction stalls
  * while it merges gigabytes. Universal compaction does not stall and reclaims drained queues just as fast, but may
  * temporarily need twice the family's space. The Node.js binding fixes the number of sorted runs at four, so write
- * amplification depends only on the flush size: see docs/deployment.md.
+ * amplification depends only on the flush size: see docs/operations/deployment.md.
  *
  * `raft`: each range keeps about 16 MiB of log. Leveled compaction compressed entries just before they were deleted,
  * which cost a seventh of the CPU of three stores (benchmark: `ranges throughput`).

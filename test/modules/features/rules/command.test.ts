@@ -1,4 +1,4 @@
-/** Runs `flockmq rules` as a process, for what the examples of docs/rules.md do not show. */
+/** Runs `flockmq rules` as a process, for what the examples of docs/applications/rules.md do not show. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

@@ -157,7 +157,7 @@ class DamageRun {
       if (it.up.length === 0) continue
       const machine = oneOf(world.random, it.up)
       void this.#workload.publish(machine, 2)
-      // A record with a valid checksum is served until the scrub has compared it: see docs/damage.md#the-scrub.
+      // A record with a valid checksum is served until the scrub has compared it: see docs/repair/damage.md#the-scrub.
       if (!SILENT_FAULTS.some((each) => each === fault)) this.#workload.checkRecorded(machine).catch(failOnViolation)
       if (meanMs.split === undefined) continue
       const { ranges } = machine.node!
