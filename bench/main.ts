@@ -33,6 +33,7 @@ import { backupCommand } from './features/backup/command.ts'
 import { connectorCommands } from './features/connectors/commands.ts'
 import { consoleCommand } from './features/console/command.ts'
 import { delayedCommand } from './features/delayed.ts'
+import { queuesCommand } from './features/queues/command.ts'
 import { rulesCommand } from './features/rules/command.ts'
 import { streamsCommands } from './features/stream/commands.ts'
 import type { BrokerOptions } from './harness/brokers/index.ts'
@@ -191,6 +192,7 @@ overheadCommand(program)
 workersCommand(program)
 scaleModelCommand(program)
 connectorCommands(program)
+queuesCommand(program)
 backupCommand(program)
 delayedCommand(program)
 streamsCommands(program)

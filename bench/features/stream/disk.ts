@@ -1,7 +1,6 @@
 /** `streams disk`: write amplification, disk use, open files and memory while a stream runs far beyond its retention. */
-import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
-import { join } from 'node:path'
-import { bytesWritten } from '../../harness/generator/disk-cost.ts'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { bytesWritten, directoryBytes } from '../../harness/generator/disk-cost.ts'
 import { count, formatNumber, medianOf, table } from '../../harness/report.ts'
 import { createStream, verifyRecorded } from './api.ts'
 import { fillJson } from './json-payload.ts'
@@ -95,10 +94,4 @@ function bytesPassed(pid: number): number {
 /** Returns NaN on a system without /proc. */
 function openFiles(pid: number): number {
   return existsSync('/proc/self/fd') ? readdirSync(`/proc/${pid}/fd`).length : Number.NaN
-}
-
-function directoryBytes(directory: string): number {
-  const names = readdirSync(directory, { recursive: true, encoding: 'utf8' })
-  // The engine may have deleted a file since it was listed.
-  return sum(names.map((name) => (statSync(join(directory, name), { throwIfNoEntry: false })?.blocks ?? 0) * 512))
 }

@@ -1,6 +1,6 @@
 /** `streams large`: the operations whose cost may grow with the store, on one node. Compare two sizes of `--bytes`. */
 import { once } from 'node:events'
-import { readdirSync, readFileSync, rmSync, statfsSync, statSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync, statfsSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { NODE_FLAGS } from '../../../deploy/node-flags.ts'
@@ -9,12 +9,12 @@ import { flockmqProgram } from '../../harness/brokers/flockmq.ts'
 import { removeDirectory, temporaryDirectory } from '../../harness/brokers/index.ts'
 import type { LocalCluster } from '../../harness/brokers/local-cluster.ts'
 import { startPinned } from '../../harness/child.ts'
-import { bytesWritten } from '../../harness/generator/disk-cost.ts'
+import { bytesWritten, directoryBytes } from '../../harness/generator/disk-cost.ts'
 import { count, formatNumber, medianOf, table } from '../../harness/report.ts'
 import { until } from '../../harness/until.ts'
 import { createStream, lastTopics, verifyRecorded } from './api.ts'
 import { copyToNewNodes } from './copy.ts'
-import { FILTER, type Load, log, openPublishers, publish, STREAM, sum, topicOf, withCluster } from './load.ts'
+import { FILTER, type Load, log, openPublishers, publish, STREAM, topicOf, withCluster } from './load.ts'
 
 /** The phases after recording. In this order, the disk holds at most two copies of the data. */
 export const PHASES = ['restart', 'lookup', 'backup', 'shrink', 'delete', 'restore', 'copy'] as const
@@ -235,12 +235,6 @@ function usageOf(pid: number): { files: number; mib: number } {
   } catch {
     return { files: 0, mib: 0 }
   }
-}
-
-function directoryBytes(directory: string, counts = (_name: string) => true): number {
-  const names = readdirSync(directory, { recursive: true, encoding: 'utf8' }).filter(counts)
-  // The engine may have deleted a file since it was listed.
-  return sum(names.map((name) => (statSync(join(directory, name), { throwIfNoEntry: false })?.blocks ?? 0) * 512))
 }
 
 function holdsLmdb(directory: string): boolean {

@@ -10,7 +10,7 @@ import { removeDirectory, temporaryDirectory } from './index.ts'
 import { type Accounts, DEVICE_RULES } from './security.ts'
 
 const HOST = '127.0.0.1'
-const SERVERS = 3
+const REPLICAS = 3
 /** The JetStream stream in which NATS keeps the QoS 1 messages that an MQTT session has yet to receive. */
 const MQTT_STREAM = '$MQTT_msgs'
 
@@ -23,6 +23,8 @@ interface JetStreamPage {
 }
 
 export interface NatsOptions {
+  /** Default 3. Messages are stored on at most three. */
+  servers?: number
   /** Requires these logins, and TLS for clients and between the servers. */
   accounts?: Accounts
   /** Syncs every write before it is acknowledged. By default, NATS syncs every two minutes. */
@@ -74,7 +76,7 @@ export class NatsCluster {
       return (await this.#pages()).every((page) => {
         const streams = page?.account_details?.flatMap((account) => account.stream_detail ?? [])
         const stream = streams?.find(({ name }) => name === MQTT_STREAM)
-        const isReplicatedFile = stream?.config.storage === 'file' && stream.config.num_replicas === SERVERS
+        const isReplicatedFile = stream?.config.storage === 'file' && stream.config.num_replicas === REPLICAS
         return isReplicatedFile && stream.state.messages === messages
       })
     })
@@ -85,10 +87,10 @@ export class NatsCluster {
     for (const { target } of this.#servers) removeDirectory(target.directory!)
   }
 
-  async #start({ accounts, syncsAlways }: NatsOptions): Promise<void> {
+  async #start({ servers = REPLICAS, accounts, syncsAlways }: NatsOptions): Promise<void> {
     const tls = accounts && { cert_file: accounts.setup.cert, key_file: accounts.setup.key, ca_file: accounts.setup.ca }
     const routePorts: number[] = []
-    while (routePorts.length < SERVERS) routePorts.push(await freePort())
+    while (routePorts.length < servers) routePorts.push(await freePort())
     for (const [i, routePort] of routePorts.entries()) {
       const directory = temporaryDirectory(`nats${i + 1}`)
       const [clientPort, port, apiPort] = [await freePort(), await freePort(), await freePort()]
@@ -103,8 +105,8 @@ export class NatsCluster {
           // Each QoS 1 subscription is a consumer of one stream, and NATS allows only 1,000 by default.
           limits: { default_max_consumers: -1 },
         },
-        cluster: { name: 'bench', listen: `${HOST}:${routePort}`, routes, tls },
-        mqtt: { listen: `${HOST}:${port}`, stream_replicas: SERVERS, tls },
+        cluster: servers > 1 ? { name: 'bench', listen: `${HOST}:${routePort}`, routes, tls } : undefined,
+        mqtt: { listen: `${HOST}:${port}`, stream_replicas: Math.min(servers, REPLICAS), tls },
         authorization: accounts && { users: natsUsers(accounts) },
       }
       const file = join(directory, 'nats.conf')
@@ -114,6 +116,7 @@ export class NatsCluster {
     }
     await until('JetStream has a leader', async () => {
       if (this.#servers.some(({ child }) => child.process.exitCode !== null)) throw new Error('A server has exited')
+      if (servers === 1) return this.#servers[0]!.child.output().includes('Server is ready')
       return (await this.#pages()).every((page) => page?.meta_cluster?.leader)
     })
   }

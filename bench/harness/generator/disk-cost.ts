@@ -2,7 +2,8 @@
  * Measures the broker's disk usage during a phase: fdatasync calls from /metrics, and bytes written from /proc/<pid>/io
  * (proc(5)).
  */
-import { readFileSync } from 'node:fs'
+import { readdirSync, readFileSync, statSync } from 'node:fs'
+import { join } from 'node:path'
 import type { Target } from '../../../src/loadgen/spec.ts'
 import { getPage } from '../http.ts'
 
@@ -70,4 +71,20 @@ export function bytesWritten(pid: number): number | null {
   } catch {
     return null
   }
+}
+
+/** Returns the disk space that the files under a directory take, or only those whose name `counts` accepts. */
+export function directoryBytes(directory: string, counts = (_name: string) => true): number {
+  let bytes = 0
+  try {
+    for (const entry of readdirSync(directory, { withFileTypes: true })) {
+      const path = join(directory, entry.name)
+      if (entry.isDirectory()) bytes += directoryBytes(path, counts)
+      else if (counts(entry.name)) bytes += (statSync(path, { throwIfNoEntry: false })?.blocks ?? 0) * 512
+    }
+  } catch (error) {
+    // The broker may delete a directory meanwhile.
+    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
+  }
+  return bytes
 }
