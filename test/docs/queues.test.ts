@@ -9,7 +9,7 @@ function sectionOf(page: string, heading: string): string {
 }
 
 test.for([
-  ['queues', 'Try it'],
+  ['applications/queues', 'Try it'],
   ['console', 'Try it'],
   ['troubleshooting', 'Try it'],
   ['troubleshooting', 'The node does not start'],
@@ -20,8 +20,13 @@ test.for([
 
 test('each job of the example in groups.md goes to one worker', { tags: ['long'] }, async () => {
   const terminal = await Terminal.open()
-  const withAnyWorker = sectionOf('groups', 'Try it').replaceAll(/^worker [AB]/gm, 'worker ...')
-  const output = await terminal.runPage(withAnyWorker)
+  const output = await terminal.runPage(sectionOf('applications/groups', 'Try it'))
+  expect(output).toContain(
+    'order key none, window 32, attempts 5, ack timeout none, acks required, limit none, drop policy refuse\n' +
+      'workers subscribe to $share/workers/jobs/# with QoS 1\n',
+  )
+  expect(output.match(/(?<=^published )\d(?= messages to jobs\/resize$)/gm)).toEqual(['6', '2'])
+  expect(output).toMatch(/^ +7 .* photo-7\n +8 .* photo-8$/m)
   expect(output.match(/(?<=^worker )\w(?= got)/gm)!.sort()).toEqual([...'AAABBBCC'])
   expect(output.match(/(?<= got photo-)\d/g)!.sort()).toEqual([...'12345678'])
 })

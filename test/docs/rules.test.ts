@@ -8,11 +8,13 @@ import { TEMPLATE_LENGTH_MAX } from '../../src/rules/text-template.ts'
 import { SETTINGS } from '../../src/tenant/index.ts'
 import { runPage } from './run-page.ts'
 
-const PAGE = readFileSync('docs/applications/rules.md', 'utf8')
+const read = (page: string): string => readFileSync(`docs/${page}.md`, 'utf8')
+const PAGE = read('applications/rules') + read('reference/expressions')
+const LIMITS = read('reference/limits').split('\n## Message rules\n')[1]!
 
 /** Returns the rows of the table whose first column has this title. */
-function rowsOf(title: string): string[][] {
-  const [, body] = new RegExp(`^\\| ${title} \\|.*\\n.*\\n((?:\\|.*\\n)+)`, 'm').exec(PAGE)!
+function rowsOf(title: string, text = PAGE): string[][] {
+  const [, body] = new RegExp(`^\\| ${title} \\|.*\\n.*\\n((?:\\|.*\\n)+)`, 'm').exec(text)!
   return body!
     .trimEnd()
     .split('\n')
@@ -27,11 +29,11 @@ function check(fields: object): void {
   parseRules([{ name: 'a', filter: '#', ...fields }])
 }
 
-test('the commands of the page succeed and print what it shows', async () => {
+test('the commands of the pages succeed and print what they show', async () => {
   await runPage(`\`\`\`sh\nflockmq start --daemon\n\`\`\`\n${PAGE}`)
 })
 
-test('the page lists every field and variable', () => {
+test('the pages list every field and variable', () => {
   // The hint for an unknown key lists the known ones.
   const knownIn = (fields: object) => {
     try {
@@ -45,7 +47,7 @@ test('the page lists every field and variable', () => {
   expect(codesOf('variable').sort()).toEqual(Object.keys(VARIABLES).sort())
 })
 
-test('the page lists every function, in a form that is accepted', () => {
+test('the reference lists every function, in a form that is accepted', () => {
   const calls = codesOf('function')
   const listed = new Set(calls.map((call) => /\.?\w+(?=\()/.exec(call)![0]))
   const methods = [...Object.keys(METHODS), 'test', 'find', 'orValue', 'hasValue'].map((name) => `.${name}`)
@@ -54,7 +56,7 @@ test('the page lists every function, in a form that is accepted', () => {
   for (const call of calls) check({ set: { payload: call.replace(/\b[xns]\b/, (name) => values[name]!) } })
 })
 
-test('the page states every limit', () => {
+test('the reference states every limit', () => {
   const limits = {
     ...RULE_LIMITS,
     changedTopicsMax: SETTINGS.changedTopicsMax.default,
@@ -73,7 +75,7 @@ test('the page states every limit', () => {
     ['changedTopicsMax'],
   ]
   expect(rows.flat().sort()).toEqual(Object.keys(limits).sort())
-  const stated = rowsOf('what').map(([, text]) =>
+  const stated = rowsOf('what', LIMITS).map(([, text]) =>
     [...text!.matchAll(/\b(\d[\d,]*)(?: ([KM])iB)?/g)].map(([, digits, unit]) => {
       return Number(digits!.replaceAll(',', '')) * (unit === 'M' ? 2 ** 20 : unit === 'K' ? 1024 : 1)
     }),

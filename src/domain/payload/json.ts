@@ -1,4 +1,4 @@
-/** The one reader of JSON payloads, for rules, history, connectors and the console. docs/applications/rules.md#how-payloads-are-read describes it. */
+/** The one reader of JSON payloads, for rules, history, connectors and the console. docs/reference/payloads.md describes it. */
 import { HEX_ID } from './numbers.ts'
 import { tokenEnd } from './tokens.ts'
 
