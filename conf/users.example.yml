@@ -14,7 +14,7 @@ users:
   - name: admin
     password: "$scrypt$ln=15,r=8,p=1$SjsB4gffkNh3GlvrR1SXAA$uH7oRmd3ISZhojQ7xrlavnZPNKibuO2x33ru+eZWXvk"
     superuser: true # exempt from the ACL
-    limits: { sendWindow: 200 } # in place of the tenant's: see docs/applications/queues.md#queue-and-user-limits
+    limits: { sendWindow: 200 } # in place of the tenant's: see docs/security/users.md#limits-of-users-and-roles
     # To accept this user only from some networks, add to its limits: networks: [10.0.0.0/8, "fd00::/8"]
   # Logs in as "acme/backend". The short form is name: acme/backend. Password: change-me-acme
   - name: backend

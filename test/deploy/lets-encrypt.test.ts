@@ -86,6 +86,7 @@ describe.skipIf(process.platform !== 'linux')('the deploy hook', () => {
 /** Returns the page's blocks of one language, with the paths and the group of this test. */
 function pageBlocks(language: string): string[] {
   const page = read('docs/security/tls.md')
+    .split("\n## Let's Encrypt\n")[1]!
     .replaceAll('/opt/flockmq', resolve('.'))
     .replaceAll('/etc/flockmq', path('etc'))
     .replaceAll(".pem flockmq'", `.pem ${SERVICE_ID}'`)
@@ -125,7 +126,7 @@ test.for([
     const [issue, renew] = pageBlocks('sh').filter((block) => block.startsWith('certbot'))
     const issued = await pebble.certbot(`${issue!.trim()} --key-type ${keyType}`)
     expect(issued.code, issued.stderr).toBe(0)
-    expect(issued.stdout.split('\n')).toEqual(expect.arrayContaining(pageBlocks('text')[1]!.split('\n')))
+    expect(issued.stdout.split('\n')).toEqual(expect.arrayContaining(pageBlocks('text')[0]!.split('\n')))
     expect(statSync(path('etc/lets-encrypt.pem'))).toMatchObject({ uid: 0, gid: SERVICE_ID })
 
     const config = path('etc/flockmq.yml')

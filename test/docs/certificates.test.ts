@@ -4,7 +4,8 @@ import { Terminal } from './run-page.ts'
 
 test('the commands of the page on certificates work', async () => {
   const terminal = await Terminal.open()
-  await terminal.runPage(readFileSync('docs/security/tls.md', 'utf8'))
+  const page = readFileSync('docs/security/tls.md', 'utf8')
+  await terminal.runPage(page.slice(page.indexOf('\n## Certificates\n'), page.indexOf("\n## Let's Encrypt\n")))
   const { stdout } = await terminal.run('openssl verify -x509_strict -CAfile both.pem new.pem tls-cert.pem')
   expect(stdout).toBe('new.pem: OK\ntls-cert.pem: OK\n')
 })

@@ -64,7 +64,8 @@ async function ticketFrom({ address }: Host, ca: string): Promise<Buffer> {
 }
 
 async function followPage(hosts: Hosts, terminals: Terminal[]): Promise<void> {
-  const [prepare, restart, review] = blocksOf(readFileSync('docs/security/incidents.md', 'utf8'))
+  const section = readFileSync('docs/security/incidents.md', 'utf8').split('\n## Removing a machine\n')[1]!
+  const [prepare, restart, review] = blocksOf(section)
   const { nodes, ...first } = await tutorialCluster(hosts)
   const [alpha, beta, gamma] = nodes
   const expectAccess = async (secrets: Secrets, isGranted: boolean) => {

@@ -60,7 +60,7 @@ httpDevices:
   enabled: false
 
 # Certificates between nodes. Without them, the cluster secret encrypts their traffic.
-# To add them to a running cluster, see "Encryption between nodes" in docs/security/overview.md#secrets.
+# To add them to a running cluster, see docs/security/overview.md#encryption-between-nodes.
 rpcTls:
   # A Secret with the keys tls.crt, tls.key and ca.crt. Use a CA that signs nothing else.
   secretName: ""

@@ -19,7 +19,7 @@ import { until } from '../../support/wait.ts'
 import { Authority } from '../mqtt/listener/harness.ts'
 import { authRequest, ManualClock, metricsOf, recordingLogger, temporaryFolder } from '../plugin/helpers.ts'
 
-const MANUAL = readFileSync('docs/security/external-logins.md', 'utf8')
+const MANUAL = readFileSync('docs/security/external-logins.md', 'utf8').split('\n## Users from PostgreSQL\n')[1]!
 const blocks = (language: string) =>
   [...MANUAL.matchAll(new RegExp(`\`\`\`${language}\n([^\`]+)`, 'g'))].map((match) => match[1]!)
 

@@ -108,7 +108,7 @@ describe.concurrent('permission', () => {
   step(
     'a topic that the ACL denies',
     {
-      // api-tokens.md: ACLs apply only to MQTT clients.
+      // docs/security/operators.md: ACLs apply only to MQTT clients.
       ...DELIVERED,
       qos0: refused('sent', ...DENIED),
       client: refused('0x87', ...DENIED),
