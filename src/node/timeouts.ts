@@ -46,7 +46,7 @@ import { KNOWN_MS_MAX } from '../rpc/no-response.ts'
 import { BROADCAST_MS_MAX, ROUND_MS_MAX } from '../rpc/peers/batch-pacer.ts'
 import { LATE_MS } from './wills.ts'
 
-/** docs/start/exceptions.md: within this time, writes resume after a node's failure, and a node that is cut off refuses them. */
+/** Within this time, writes resume after a node's failure (docs/start/exceptions.md), and a node that is cut off refuses them. */
 const FAILOVER_MS = 5_000
 /** The usual time for which an MQTT client waits for its CONNACK. */
 const CLIENT_TIMEOUT_MS = 30_000

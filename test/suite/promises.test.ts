@@ -4,8 +4,8 @@ import { FEATURES, GUARANTEES, PROMISED_TESTS } from './promises.ts'
 import { isLong, pathOf } from './stages.ts'
 
 test('every guarantee names its CI tests in promises.ts', () => {
-  const [, reference] = readFileSync('docs/start/exceptions.md', 'utf8').split(/^## Each promise and its exceptions$/m)
-  expect(Object.keys(GUARANTEES).sort()).toEqual(reference!.match(/(?<=^#{2,} ).*/gm)!.sort())
+  const titles = readFileSync('docs/start/guarantees.md', 'utf8').match(/(?<=^- \*\*\[?)\w[^\].]*/gm)!
+  expect(Object.keys(GUARANTEES).sort()).toEqual(titles.sort())
 })
 
 test('every feature names its CI tests in promises.ts', () => {

@@ -4,7 +4,7 @@
  */
 type Tests = Readonly<Record<string, readonly [string, ...string[]]>>
 
-/** By the headings of the promises in docs/start/exceptions.md. */
+/** By the titles of the promises in docs/start/guarantees.md. */
 export const GUARANTEES: Tests = {
   'A cluster behaves like one simple broker': [
     'simulation/reference/simulated',
@@ -135,7 +135,7 @@ export const FEATURES: Tests = {
     'modules/connectors/postgres/driver',
     'modules/connectors/http/driver',
   ],
-  Rules: ['modules/mqtt/origins/rules', 'modules/features/rules/api'],
+  'Message rules': ['modules/mqtt/origins/rules', 'modules/features/rules/api'],
   Streams: ['modules/stream/end-to-end'],
   'Fields and CSV': ['modules/features/stream/field-routes', 'modules/stream/fields/intervals'],
   Charts: ['modules/console/chart/browser: its whole week is drawn', 'modules/console/chart/logic'],

@@ -10,7 +10,7 @@ const WAIT_MS = 1_500
 const BLIND_MS = 5_000
 
 /**
- * Whether docs/start/exceptions.md allows this reordering, for a clean subscriber or for a refused message. The publisher must have
+ * Whether ./README.md allows this reordering, for a clean subscriber or for a refused message. The publisher must have
  * moved to another node, and one of two things must hold:
  * - its CONNECT waited the full 1.5 s for the old node's messages; or
  * - a fault around the time of the CONNECT cut the old node off from another node, or stopped the subscriber's node.

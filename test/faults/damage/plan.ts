@@ -83,7 +83,7 @@ export function planOf(seed: number): Plan {
   const states: Plan['state'][] = ['stopped', 'stopped', 'killed', 'killed']
   // A running node locks its database.
   if (kind !== 'record') states.push('running', 'running', 'running', 'running')
-  // Only a node with the later writes can reveal the rollback of a whole store: see docs/start/exceptions.md.
+  // Only a node with the later writes can reveal the rollback of a whole store: see ./README.md.
   if (fault !== 'rollback' || KINDS[kind].pattern !== undefined) states.push('outage')
   const state = oneOf(random, states)
   return {

@@ -30,8 +30,10 @@ describe('the catalogue', () => {
     }
   })
 
-  test('covers each of the 84 BifroMQ events in the comparison table of docs/start/migration.md', () => {
-    const rows = [...readFileSync('docs/start/migration.md', 'utf8').matchAll(/^\| `([A-Z0-9_]+)` \| (.+?) \|$/gm)]
+  test('covers each of the 84 BifroMQ events in the comparison table of docs/reference/other-brokers.md', () => {
+    const rows = [
+      ...readFileSync('docs/reference/other-brokers.md', 'utf8').matchAll(/^\| `([A-Z0-9_]+)` \| (.+?) \|$/gm),
+    ]
     expect(rows).toHaveLength(84)
     expect(new Set(rows.map((row) => row[1])).size).toBe(84)
     for (const [, name, ours] of rows) {

@@ -45,7 +45,7 @@ test('the reason codes map to exactly the connection reasons in the catalogue', 
 })
 
 test('the comparison with other brokers names only events and reasons that exist', () => {
-  const section = readFileSync('docs/start/migration.md', 'utf8').split('\n### Events\n')[1]!
+  const section = readFileSync('docs/reference/other-brokers.md', 'utf8').split('\n## Events\n')[1]!
   const rows = [...section.matchAll(/^\| `(?:[A-Z0-9_]+|[a-z]+\.[a-z]+)` \| (.*) \|$/gm)]
   expect(rows).toHaveLength(84 + 19)
   for (const [, ours] of rows) {

@@ -55,8 +55,8 @@ test('no setting needs a restart, as the reference says', () => {
 })
 
 test('the comparison with other brokers names only settings that exist', () => {
-  const page = readFileSync('docs/start/migration.md', 'utf8')
-  const section = page.split('\n### Tenant settings\n')[1]!.split('no equivalent')[0]!
+  const page = readFileSync('docs/reference/other-brokers.md', 'utf8')
+  const section = page.split('\n## Tenant settings\n')[1]!.split('no equivalent')[0]!
   const names = [...section.matchAll(/^\| `(\w+)` \|/gm)].map(([, name]) => name)
   expect(names.length).toBeGreaterThan(50)
   expect(Object.keys(SETTINGS)).toEqual(expect.arrayContaining(names))

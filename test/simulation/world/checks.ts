@@ -17,7 +17,7 @@ export class Checks {
   readonly #ledger: PublishHistory
   readonly #faults: Faults
   readonly #devices: readonly Device[]
-  /** Lost messages, with the exception in docs/start/exceptions.md that covers each. */
+  /** Lost messages, with the term in ./README.md that covers each. */
   readonly #excused = new Map<Publish, string>()
 
   constructor(it: BrokerWorld, ledger: PublishHistory, faults: Faults, devices: readonly Device[]) {

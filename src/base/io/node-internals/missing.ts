@@ -9,6 +9,6 @@ export interface MissingInternals {
 export function logMissing(log: Pick<Logger, 'warn'>, fields: MissingInternals & { listener?: string }): void {
   log.warn(
     { ...fields, nodejs: process.version },
-    'Node.js internals are missing: using the public API. See docs/start/installation.md#supported-platforms for the supported versions',
+    'Node.js internals are missing: using the public API. See docs/start/installation.md for the supported versions',
   )
 }

@@ -30,7 +30,7 @@ export interface JobHistory {
 
 export interface Finding {
   text: string
-  /** The exception in docs/start/exceptions.md that allows it, or null for a violation. */
+  /** The term in test/simulation/world/README.md that allows it, or null for a violation. */
   excuse: string | null
 }
 

@@ -17,7 +17,7 @@ export interface RuleRun {
   records: readonly Listed[]
   /** The publishers that see no refusal, because they use MQTT 3.1.1. */
   blind: ReadonlySet<string>
-  /** Whether docs/start/exceptions.md allows a refused message to be late, after its publisher moved to another node. */
+  /** Whether ../README.md allows a refused message to be late, after its publisher moved to another node. */
   mayOvertake(overtaken: Overtaken): boolean
 }
 

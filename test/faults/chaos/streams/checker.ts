@@ -38,7 +38,7 @@ export interface Reading {
   receipts: Receipt[]
 }
 
-/** The exceptions of docs/start/exceptions.md that depend on the run. */
+/** The excuses of ../README.md that depend on the run. */
 export interface Excuses {
   /** Whether the retention may have deleted the message by this time. */
   mayHaveExpired(publish: Publish, atMs: number): boolean
