@@ -1,10 +1,10 @@
-/** Runs the worked examples of the README, and of the pages on installation, concepts, clustering, deployment and load testing. */
+/** Runs the worked examples of the README, and of the pages on clustering, deployment and load testing. */
 import { copyFileSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
 import { ANY_PORTS } from '../modules/cli/run-cli.ts'
 import { Network } from '../support/network.ts'
-import { runPage, Terminal } from './run-page.ts'
+import { Terminal } from './run-page.ts'
 
 const LONG = { tags: ['long'], timeout: 600_000 }
 const TLS_PORT = { FLOCKMQ_MQTT_LISTENERS_TLS_PORT: 8883 }
@@ -59,10 +59,6 @@ test('the clustering page starts and stops an instance', LONG, async () => {
   )
   expect(output).toContain('2 members')
 })
-
-test('the check of an installation passes', LONG, () => runPage(sectionsOf('installation', 'Check that it works')))
-
-test('the concepts page follows one message', LONG, () => runPage(sectionsOf('concepts', 'Follow one message')))
 
 test('the deployment page connects a device', LONG, async () => {
   const terminal = await Terminal.open({ ports: TLS_PORT, env: { FLOCKMQ_CONFIG: 'flockmq.yml' } })

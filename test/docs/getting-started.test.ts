@@ -16,7 +16,7 @@ test('the README starts a broker without installing the command', () => {
 })
 
 // An interactive zsh passes a comment to the command as arguments.
-test.each(['README.md', 'docs/start/tutorial.md', 'docs/start/tutorial.md', 'docs/start/installation.md'])(
+test.each(['README.md', 'docs/start/tutorial.md', 'docs/start/installation.md'])(
   'the commands of %s have no comments, so that they can be pasted into zsh',
   (path) => {
     const commands = blocksOf(read(path)).filter(({ language }) => language === 'sh')
@@ -25,6 +25,11 @@ test.each(['README.md', 'docs/start/tutorial.md', 'docs/start/tutorial.md', 'doc
   },
 )
 
-test('the commands of the getting-started page succeed and print what it shows', async () => {
-  await runPage(read('docs/start/tutorial.md'))
+test('the check of an installation passes', async () => {
+  const sections = read('docs/start/installation.md').split(/^## /m)
+  await runPage(sections.find((section) => section.startsWith('Check that it works\n'))!)
+})
+
+test('the concepts page follows one message', async () => {
+  await runPage(read('docs/start/concepts.md'))
 })

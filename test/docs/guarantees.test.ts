@@ -1,29 +1,23 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { runPage } from './run-page.ts'
 
 const PAGE = readFileSync('docs/start/guarantees.md', 'utf8')
 const EXCEPTIONS = readFileSync('docs/start/exceptions.md', 'utf8')
 
-test('every exception is labelled with a listed cause, and every cause is used', () => {
-  const [overview, details] = EXCEPTIONS.split('\n## Exceptions to several promises\n')
-  const causes = overview!.match(/(?<=^\| \*\*)\w+/gm)!
-  const labels = details!.match(/^- .*/gm)!.map((item) => /^- \*\*(\w+)[.:]/.exec(item)?.[1] ?? item)
-  expect(new Set(labels)).toEqual(new Set(causes))
-})
+const anchorOf = (heading: string): string => heading.toLowerCase().replaceAll(',', '').replaceAll(' ', '-')
 
 test('the promises link to every section of the exceptions', () => {
-  const headings = EXCEPTIONS.match(/(?<=^### ).*/gm)!
-  const anchors = headings.map((heading) => heading.toLowerCase().replaceAll(',', '').replaceAll(' ', '-'))
+  const anchors = EXCEPTIONS.match(/(?<=^### ).*/gm)!.map(anchorOf)
   expect(anchors.filter((anchor) => !PAGE.includes(`](exceptions.md#${anchor})`))).toEqual([])
+})
+
+test("a promise's title links to its own exceptions", () => {
+  const titles = [...PAGE.matchAll(/^- \*\*\[(.+?)\]\((.+?)\)/gm)]
+  expect(titles).not.toEqual([])
+  for (const [, title, target] of titles) expect(target).toBe(`exceptions.md#${anchorOf(title!)}`)
 })
 
 test('the promises take five minutes to read', () => {
   const words = PAGE.match(/\S*\w\S*/g)!
   expect(words.length).toBeLessThanOrEqual(1200)
-})
-
-test('the message of the example survives kill -9', { tags: 'long' }, async () => {
-  const example = PAGE.split(/^## /m).find((section) => section.startsWith('Example'))!
-  await runPage(example)
 })

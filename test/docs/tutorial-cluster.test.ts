@@ -12,8 +12,6 @@ const HOSTS = ['alpha', 'beta', 'gamma']
 /** The page allows time for the load to begin. The test waits for its messages instead. */
 const PAGE = readFileSync('docs/start/tutorial.md', 'utf8')
   .replace('sleep 15;', "flockmq sub --api -t 'bench/+/data/#' --count 500 > /dev/null;")
-  // The search is kept short, and its target does not depend on the machine's speed.
-  .replace('--target-ms 500', '--target-ms 60000 --rate 20 --max-rate 40')
 
 /** Returns scripts that stand in for `ssh HOST COMMAND` and `scp FILE HOST:`. */
 function remoteCommands(network: Network, homes: string): Record<string, string> {
@@ -64,12 +62,14 @@ test.skipIf(Network.unavailableReason() !== null).each([
       expect((await terminal.run(`ssh beta '${restart}'`)).stderr).toBe('')
       await terminal.run("until flockmq status | grep 'tolerates  1'; do sleep 1; done")
     }
-    expect(await follow('load')).not.toMatch(/never arrived|rejected|not acknowledged|duplicated/)
     const access =
       '--url mqtts://127.0.0.1:8883 --url $BETA --url $GAMMA --ca tls-ca.pem -u app --password-file app.password'
-    expect(
-      await terminal.runPage(`\`\`\`sh\nflockmq bench persistent-online ${access} --rate 1000\n\`\`\`\n`),
-    ).toContain('sent, 0 lost, 0 duplicated, 0 out of order, 0 rejected')
+    const bench = (args: string) => terminal.runPage(`\`\`\`sh\nflockmq bench ${args} ${access}\n\`\`\`\n`)
+    // The search is kept short, and its target does not depend on the machine's speed.
+    const capacity = await bench('capacity -n 100 --target-ms 60000 --rate 20 --max-rate 40 --report capacity.html')
+    expect(capacity).toMatch(/^held .* messages\/s, or .* per device$[\s\S]*^limit /m)
+    expect(capacity).not.toMatch(/never arrived|rejected|not acknowledged|duplicated/)
+    expect(await bench('persistent-online --rate 1000')).toContain('sent, 0 lost, 0 duplicated, 0 out of order, 0 rejected')
     expect(await follow('Kill')).toMatch(/^ *went offline +[1-9]\d* disconnected/m)
     expect((await terminal.run('flockmq streams read telemetry --fields temp --csv')).stdout).toContain('sensor-1')
     await follow('Remove the added nodes')

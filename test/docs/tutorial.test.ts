@@ -20,8 +20,8 @@ const SLEEPS: Record<string, string> = {
 const STEPS = PAGE.replaceAll(/^sleep \d+$/gm, (line) => `until ${SLEEPS[line] ?? line}; do sleep 0.5; done`)
   .split(/^(?=## )/m)
   .slice(1, -1)
-  // tutorial-cluster.test.ts follows the steps with three nodes. The list of files has no commands.
-  .filter((step) => !/^## (8|9|10|Files|Remove)\b/.test(step))
+  // tutorial-cluster.test.ts follows the steps with three nodes.
+  .filter((step) => !/^## (8|9|Remove)\b/.test(step))
 const DEVICES = ['sensor-1', 'sensor-2', 'sensor-3']
 /** `flockmq init --tls` listens on every address. */
 const LOOPBACK = {
