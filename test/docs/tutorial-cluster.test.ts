@@ -10,8 +10,10 @@ import { Terminal } from './run-page.ts'
 
 const HOSTS = ['alpha', 'beta', 'gamma']
 /** The page allows time for the load to begin. The test waits for its messages instead. */
-const PAGE = readFileSync('docs/start/tutorial.md', 'utf8')
-  .replace('sleep 15;', "flockmq sub --api -t 'bench/+/data/#' --count 500 > /dev/null;")
+const PAGE = readFileSync('docs/start/tutorial.md', 'utf8').replace(
+  'sleep 15;',
+  "flockmq sub --api -t 'bench/+/data/#' --count 500 > /dev/null;",
+)
 
 /** Returns scripts that stand in for `ssh HOST COMMAND` and `scp FILE HOST:`. */
 function remoteCommands(network: Network, homes: string): Record<string, string> {
@@ -69,7 +71,9 @@ test.skipIf(Network.unavailableReason() !== null).each([
     const capacity = await bench('capacity -n 100 --target-ms 60000 --rate 20 --max-rate 40 --report capacity.html')
     expect(capacity).toMatch(/^held .* messages\/s, or .* per device$[\s\S]*^limit /m)
     expect(capacity).not.toMatch(/never arrived|rejected|not acknowledged|duplicated/)
-    expect(await bench('persistent-online --rate 1000')).toContain('sent, 0 lost, 0 duplicated, 0 out of order, 0 rejected')
+    expect(await bench('persistent-online --rate 1000')).toContain(
+      'sent, 0 lost, 0 duplicated, 0 out of order, 0 rejected',
+    )
     expect(await follow('Kill')).toMatch(/^ *went offline +[1-9]\d* disconnected/m)
     expect((await terminal.run('flockmq streams read telemetry --fields temp --csv')).stdout).toContain('sensor-1')
     await follow('Remove the added nodes')
