@@ -33,6 +33,7 @@ VOLUME /var/lib/flockmq
 EXPOSE 1883 8883 8083 8091 7946/tcp 7946/udp 7947
 # Checks only that the process responds. It does not use /readyz, because restarting a node cannot restore a lost quorum.
 # The pid file has the API's URL. Without it, the check tries HTTP and HTTPS. It sends no secret, so it verifies no certificate.
+# If you change both the data directory and the API's port, set FLOCKMQ_API_PORT so that the check finds the API.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 \
     CMD ["node", "-e", "const { FLOCKMQ_DEFAULT_DATA: offered, FLOCKMQ_NODE_DATA: data = offered, FLOCKMQ_API_PORT: port = 8091 } = process.env; const urls = [`http://127.0.0.1:${port}`, `https://127.0.0.1:${port}`]; try { urls.unshift(/^http.*/m.exec(fs.readFileSync(`${data}/flockmq.pid`))[0]) } catch {}; const probe = (url = urls.shift() ?? process.exit(1)) => (url.startsWith('https') ? https : http).get(`${url}/healthz`, { rejectUnauthorized: false }, ({ statusCode }) => process.exit(statusCode === 200 ? 0 : 1)).on('error', () => probe()); probe()"]
 STOPSIGNAL SIGTERM

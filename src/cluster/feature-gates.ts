@@ -3,7 +3,7 @@ import { BASELINE_GATES, type BaselineGate } from './baseline-gates.ts'
 
 /**
  * The feature gates of this release, with its version. A node declares them when it registers, and a gate opens once every
- * member has declared it. A new gate needs a row here, and one in docs/operations/upgrading.md. The next release moves these names to
+ * member has declared it. A new gate needs a row here, and one in docs/reference/feature-gates.md. The next release moves these names to
  * {@link BASELINE_GATES}, and deletes their checks.
  */
 export const FEATURE_GATES = {

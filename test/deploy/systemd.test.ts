@@ -59,7 +59,7 @@ describe.skipIf(process.platform !== 'linux')('the systemd recipe', { timeout: 6
   test('passes the acceptance test on three hosts', async () => {
     const [alpha, beta, gamma] = await SystemdHost.open('alpha', 'beta', 'gamma')
     await createBroker(alpha)
-    let grow = stepsOf('Three hosts')[1]!
+    let grow = stepsOf('Three hosts')[0]!
     for (const [name, host] of Object.entries({ beta, gamma })) {
       await host.follow(INSTALL)
       grow = grow.replace(`.sh ${name}`, `$& ${inviteFlagsOf(host)}`)

@@ -51,7 +51,7 @@ test('the clustering page starts and stops an instance', LONG, async () => {
   const terminal = await Terminal.open()
   onTestFinished(async () => void (await terminal.run('flockmq stop --data n2 || true')))
   await terminal.run('flockmq start --daemon')
-  const section = sectionsOf('clustering', 'Start single nodes without a configuration')
+  const section = sectionsOf('operations/clustering', 'Start single nodes without a configuration')
   const output = await terminal.runPage(
     section
       .replace(/--instance \d(?= --seed)/, `$& ${ANY_PORTS.join(' ')}`)
@@ -63,7 +63,7 @@ test('the clustering page starts and stops an instance', LONG, async () => {
 test('the deployment page connects a device', LONG, async () => {
   const terminal = await Terminal.open({ ports: TLS_PORT, env: { FLOCKMQ_CONFIG: 'flockmq.yml' } })
   await terminal.run('flockmq init; flockmq start --daemon')
-  await terminal.runPage(sectionsOf('deployment', 'Connect a device').replaceAll('/etc/flockmq/', ''))
+  await terminal.runPage(sectionsOf('operations/deployment', 'Connect a device').replaceAll('/etc/flockmq/', ''))
 })
 
 test.skipIf(Network.unavailableReason())(
@@ -77,9 +77,11 @@ test.skipIf(Network.unavailableReason())(
     onTestFinished(async () => {
       await terminal.run('for data in flockmq-*/data; do flockmq stop --data $data || true; done')
     })
-    await terminal.runPage(sectionsOf('clustering', 'Start three nodes', 'Crash a node', 'Add a node', 'Remove a node'))
+    await terminal.runPage(
+      sectionsOf('operations/clustering', 'Start three nodes', 'Crash a node', 'Add a node', 'Remove a node'),
+    )
     // The page says that `stop` fails for the removed node.
-    await terminal.runPage(sectionsOf('clustering', 'Stop the nodes').replace('```sh\n', '$&set +e\n'))
+    await terminal.runPage(sectionsOf('operations/clustering', 'Stop the nodes').replace('```sh\n', '$&set +e\n'))
     await terminal.run('flockmq status --data data', 3)
   },
 )

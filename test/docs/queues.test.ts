@@ -10,7 +10,7 @@ function sectionOf(page: string, heading: string): string {
 
 test.for([
   ['applications/queues', 'Try it'],
-  ['console', 'Try it'],
+  ['operations/console', 'Try it'],
   ['troubleshooting', 'Try it'],
   ['troubleshooting', 'The node does not start'],
 ] as const)('the commands of %s.md under "%s" print what it shows', { tags: ['long'] }, async ([page, heading]) => {

@@ -85,7 +85,7 @@ service:
 # Kubernetes does not allow an upgrade to change these.
 persistence:
   # When empty, a release keeps the size that it has, and a new one gets 40Gi: enough for one stream that holds 10 GiB.
-  # With `helm template` or Argo CD, set it at installation: see docs/operations/kubernetes.md.
+  # With `helm template` or Argo CD, set it at installation: see README.md.
   size: ""
   # Defaults to the cluster's default storage class.
   storageClass: ""

@@ -26,7 +26,7 @@ const RECIPES = [
 const PAUSE = 'sleep 8'
 
 function scriptOf(heading: string): string {
-  return commandsOf('docker', heading)
+  return commandsOf('operations/docker', heading)
     .join('')
     .replace(/--memory \w+/, `--memory ${MEMORY_MIB}m`)
     .replace('sleep 1;', `${PAUSE};`)

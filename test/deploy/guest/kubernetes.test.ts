@@ -24,7 +24,7 @@ const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 86_400 }
 describe.skipIf(skipsGuest() || skipsWithout(...PROGRAMS))('under a real kubelet', { timeout: GUEST_MS_MAX }, () => {
   let guest: Guest
   const shell = (script: string) => guest.shell(`cd /mnt; DIR=/mnt/init REGISTRY=localhost\n${script}`)
-  const manual = (heading: string) => commandsOf('kubernetes', heading)[0]
+  const manual = (heading: string) => commandsOf('operations/kubernetes', heading)[0]
   const flockmq = (words: string) => shell(`kubectl exec flockmq-0 -- flockmq ${words}`)
   const ofPods = (path: string) => shell(`kubectl get pods -o jsonpath='{.items[*].${path}}'`)
 

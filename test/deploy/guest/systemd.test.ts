@@ -30,7 +30,7 @@ describe.skipIf(skipsGuest())('the systemd units', { timeout: GUEST_MS_MAX }, ()
   beforeAll(async () => {
     guest = new Guest()
     // The guest cannot reach npm's registry, so the host runs the first line.
-    const [build, ...install] = commandsOf('deployment', 'Install the service').join('').split('\n')
+    const [build, ...install] = commandsOf('operations/deployment', 'Install the service').join('').split('\n')
     const source = join(guest.files, 'flockmq')
     for (const name of SOURCES) cpSync(name, join(source, name), { recursive: true })
     await onHost('sh', '-c', build!.replace('/opt/flockmq', shellQuote(source)))
@@ -46,8 +46,8 @@ describe.skipIf(skipsGuest())('the systemd units', { timeout: GUEST_MS_MAX }, ()
   afterAll(() => guest.end())
 
   test('a new broker passes the acceptance test', async () => {
-    await follow('deployment', 'Create a new broker')
-    await follow('deployment', 'Start the service')
+    await follow('operations/deployment', 'Create a new broker')
+    await follow('operations/deployment', 'Start the service')
     const endpoint = await endpointOf(guest, '/etc/flockmq/tls-ca.pem')
     await expectAcceptance({
       flockmq: (args) => shell(`flockmq ${args.map(shellQuote).join(' ')}`),
@@ -56,9 +56,9 @@ describe.skipIf(skipsGuest())('the systemd units', { timeout: GUEST_MS_MAX }, ()
         await shell(`kill -9 ${await property('MainPID')}\n${UNTIL_READY}`)
         expect(await property('NRestarts')).toBe('1')
       },
-      backUp: async () => void (await follow('backup', 'Schedule with systemd')),
+      backUp: async () => void (await follow('operations/backup', 'Schedule with systemd')),
       async wipeAndRestore() {
-        const steps = commandsOf('disaster-recovery', 'Restore with systemd').join('')
+        const steps = commandsOf('repair/disaster-recovery', 'Restore with systemd').join('')
         await guest.shell(steps.replace(/^BACKUP=.*/m, `BACKUP=${(await backups())[0]}`))
       },
     })
@@ -113,8 +113,8 @@ describe.skipIf(skipsGuest())('the systemd units', { timeout: GUEST_MS_MAX }, ()
         flockmq start -c flockmq.yml --daemon
         flockmq users add sensor-1 --generate -c flockmq.yml'
       cd ~reader/flockmq-tutorial
-      ${commandsOf('deployment', "Keep the tutorial's broker").join('')}`)
-    await follow('deployment', 'Start the service')
+      ${commandsOf('operations/deployment', "Keep the tutorial's broker").join('')}`)
+    await follow('operations/deployment', 'Start the service')
     expect(await shell('flockmq users')).toContain('sensor-1')
   })
 })

@@ -26,10 +26,8 @@ test('the baseline has the gates of all earlier releases', () => {
   expect(BASELINE_GATES).toEqual(gatesOfRelease('0.8.0'))
 })
 
-test('docs/operations/upgrading.md lists the gates of this release', () => {
-  const section = readFileSync('docs/operations/upgrading.md', 'utf8')
-    .split('\n## ')
-    .find((text) => text.startsWith('Feature gates'))!
+test('docs/reference/feature-gates.md lists the gates of this release', () => {
+  const page = readFileSync('docs/reference/feature-gates.md', 'utf8')
   const own = Object.keys(FEATURE_GATES)
-  expect(section.match(/(?<=^\| `)[^|]+(?=` \|)/gm)!.sort()).toEqual(own.sort())
+  expect(page.match(/(?<=^\| `)[^|]+(?=` \|)/gm)!.sort()).toEqual(own.sort())
 })
