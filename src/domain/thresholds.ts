@@ -164,7 +164,7 @@ const DEFAULTS = {
   retainQueryMessagesMax: 500,
   /**
    * Limits the work of one query for retained messages, so that it takes about 3 ms on RocksDB for any filter, or 1 ms
-   * in memory (bench/micro/retain.ts). `retain/store/coprocessor.ts` defines the units.
+   * in memory (bench/micro/retain.ts). `retain/store/costed-cursor.ts` defines the units.
    */
   retainQueryCostMax: 1_000,
   /** Maximum retained messages that wait in a persistent session's queue, however fast its client is. */

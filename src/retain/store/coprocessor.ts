@@ -24,6 +24,7 @@ import {
   type RetainResponse,
   type SetCommand,
 } from './codec.ts'
+import { CostedCursor } from './costed-cursor.ts'
 import { type ExportQuery, type ExportResult, exportPage, exportScan } from './export.ts'
 import { stepLastValue } from './last-value.ts'
 import { LevelMatcher } from './levels.ts'
@@ -92,11 +93,10 @@ export type RetainQueryResult =
 export type RetainCoprocessor = Coprocessor<RetainCommand, RetainResponse, RetainQuery, RetainQueryResult, UsageUpdate>
 
 /**
- * The work of a query is counted in units, up to `thresholds.retainQueryCostMax`: 1 for stepping to the next key, 1 for
- * returning a message, and {@link SEEK_COST} for a seek. On RocksDB a step takes 3 us and a seek 30 us.
+ * The work of a query is counted in the steps of a {@link CostedCursor}, up to `thresholds.retainQueryCostMax`. Returning
+ * a message costs this many more.
  */
 const MESSAGE_COST = 1
-const SEEK_COST = 12
 const ANSWER_BYTES_MAX = 1024 * 1024
 /** Maximum number of stored topics that one command scans while it clears a tenant's retained messages. */
 const PURGE_SLOTS_MAX = 250
@@ -407,13 +407,13 @@ function match(
   const messagesMax = Math.min(request.messagesMax, thresholds.retainQueryMessagesMax)
   const bytesMax = Math.min(request.bytesMax, ANSWER_BYTES_MAX)
   let bytes = 0
-  let cost = 0
   if (compareBytes(from, end) < 0) {
     const cursor = reader.cursor({ start: from, end })
+    const moves = new CostedCursor(cursor)
     try {
       for (let found = cursor.next(); found;) {
         const { key } = cursor
-        if (cost >= thresholds.retainQueryCostMax) {
+        if (moves.cost >= thresholds.retainQueryCostMax) {
           crossed('retainQueryCostMax')
           return page(key.slice())
         }
@@ -421,8 +421,7 @@ function match(
         const verdict = behind === null ? matcher.visit(key) : 'seek'
         if (verdict === 'done') return page(null)
         if (verdict === 'seek') {
-          found = cursor.seek(behind ?? matcher.target)
-          cost += SEEK_COST
+          found = moves.skipTo(behind ?? matcher.target)
           continue
         }
         const isMatch = verdict === 'match' && isLive(cursor.value, context.nowMs)
@@ -434,20 +433,18 @@ function match(
             return page(key.slice())
           }
           messages.push(readSlotMessage(key, cursor.value))
-          cost += MESSAGE_COST
+          moves.cost += MESSAGE_COST
           if (messages.length >= messagesMax) {
             if (messagesMax < request.messagesMax) crossed('retainQueryMessagesMax')
             return page(keyAfter(key))
           }
           const sibling = levels?.afterChild(key) ?? null
           if (sibling !== null) {
-            found = cursor.seek(sibling)
-            cost += SEEK_COST
+            found = moves.skipTo(sibling)
             continue
           }
         }
-        found = cursor.next()
-        cost++
+        found = moves.next()
       }
     } finally {
       cursor.close()

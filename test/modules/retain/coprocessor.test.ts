@@ -115,6 +115,48 @@ describe('one query', () => {
   })
 })
 
+describe('a filter that rules subtrees out', () => {
+  function movesOf(filter: string, topics: readonly string[], payload = 'x') {
+    const ranges = new LocalRanges()
+    const [range] = ranges.ranges
+    ranges.run(
+      range!,
+      topics.map((topic) => set(topic, payload)),
+    )
+    const reader = new CountingReader(range!.reader)
+    let queries = 0
+    for (let from: Uint8Array | null = key(''); from !== null; queries++) {
+      const query = { type: 'match' as const, tenant: TENANT, filter, from, messagesMax: 500, bytesMax: 1e9 }
+      const page = retainCoprocessor.query(query, reader, { nowMs: START_MS, boundary: {} })
+      from = (page as Extract<RetainQueryResult, { type: 'page' }>).next
+    }
+    return { steps: reader.nexts, seeks: reader.seeks, queries }
+  }
+
+  const tree = (devices: number, fields: number) =>
+    Array.from({ length: devices * fields }, (_, i) => `r/${i % devices}/f${Math.floor(i / devices)}`)
+
+  test.each([
+    ['no subtopics', Array.from({ length: 2_000 }, (_, i) => `r/${i}`)],
+    ['four subtopics', tree(500, 4)],
+  ])('steps over levels with %s, in no more queries than all topics need', (_, topics) => {
+    const { steps, seeks, queries } = movesOf('r/+/none', topics)
+    expect(seeks).toBe(0)
+    expect(steps).toBeLessThanOrEqual(topics.length + queries)
+    expect(queries).toBeLessThanOrEqual(movesOf('r/#', topics).queries)
+  })
+
+  test('seeks over large subtrees, with hardly more than a step for each', () => {
+    const { steps, seeks } = movesOf('r/+/none', tree(50, 40))
+    expect(seeks).toBe(50)
+    expect(steps).toBeLessThan(65)
+  })
+
+  test('does not step through large values', () => {
+    expect(movesOf('r/+/none', tree(10, 4), 'x'.repeat(64 * 1024)).steps).toBeLessThanOrEqual(11)
+  })
+})
+
 describe('usage indexes', () => {
   test('are rebuilt in steps after a split, while the range keeps serving', async () => {
     const ranges = new LocalRanges()
