@@ -36,7 +36,7 @@ export interface SubscriptionEditor {
 }
 
 export interface InboxServerParts {
-  inbox: Pick<Inbox, 'head' | 'list' | 'peek' | 'expire' | 'remove' | 'subscriptions' | 'queued'>
+  inbox: Pick<Inbox, 'head' | 'list' | 'peek' | 'expire' | 'remove' | 'subscriptionPage' | 'queued'>
   editor: SubscriptionEditor
   /**
    * Forwards Subscribe calls to a node with the `mqtt` role. Only such nodes know a tenant's cluster-wide usage and can
@@ -114,9 +114,9 @@ export class InboxServer implements proto.InboxRpc {
 
   async listSubscriptions(request: proto.ListSubscriptionsRequest): Promise<proto.ListSubscriptionsResponse> {
     const limit = pageLimit(request.limit, PAGE_MAX)
-    const remaining = (await this.#parts.inbox.subscriptions(await this.#head(request)))
-      .filter(({ filter }) => compareUtf8(filter, request.after) > 0)
-      .sort((a, b) => compareUtf8(a.filter, b.filter))
+    const { after } = request
+    const stored = await this.#parts.inbox.subscriptionPage(await this.#head(request), { after, limit: limit + 1 })
+    const remaining = stored.subscriptions.filter(({ filter }) => compareUtf8(filter, after) > 0)
     const page = fitting(remaining.slice(0, limit), ({ filter }) => filter)
     return {
       subscriptions: page.map(({ filter, options }) => ({ filter, ...options })),

@@ -1,4 +1,4 @@
-import { compareUtf8 } from '../base/collections/top-k.ts'
+import { compareUtf8, sortsAfter, TopKStrings } from '../base/collections/top-k.ts'
 import type { ListSubscriptionsResponse } from '../rpc/generated/mqtt.ts'
 import type { Subscribed } from './subscriptions/subscriptions.ts'
 
@@ -26,10 +26,21 @@ export function firstPage<Item>(items: readonly Item[], limit: number, textOf: (
   return page
 }
 
+/** Returns the first `count` subscriptions that `accepts` selects, in the order of their filters. It sorts no others. */
+export function firstFilters(
+  all: readonly Subscribed[],
+  count: number,
+  accepts: (filter: string) => boolean,
+): Subscribed[] {
+  const first = new TopKStrings(count)
+  for (const { filter } of all) if (accepts(filter)) first.add(filter)
+  const chosen = new Set(first.finish().texts)
+  return all.filter(({ filter }) => chosen.has(filter)).sort((a, b) => compareUtf8(a.filter, b.filter))
+}
+
 /** Returns one page of a client's subscriptions, sorted by filter. */
 export function pageOfFilters(all: readonly Subscribed[], after: string, limit: number): ListSubscriptionsResponse {
-  const remaining = all.filter(({ filter }) => compareUtf8(filter, after) > 0)
-  remaining.sort((a, b) => compareUtf8(a.filter, b.filter))
+  const remaining = firstFilters(all, limit + 1, sortsAfter(after))
   const page = firstPage(remaining, limit, ({ filter }) => filter)
   return {
     subscriptions: page.map(({ filter, options: { qos, noLocal, retainAsPublished, subscriptionId } }) => {

@@ -27,6 +27,11 @@ export function clientAt(position: string): string {
   return position.includes('\0') ? position.slice(0, position.indexOf('\0')) : position.slice(0, -1)
 }
 
+/** Returns null if the position is not within a client's subscriptions. */
+export function filterAt(position: string): string | null {
+  return position.includes('\0') ? position.slice(position.indexOf('\0') + 1) : null
+}
+
 /** Returns a test for whether a subscription matches the query's text and follows its position. */
 export function subscriptionMatcher({ text, after }: SubscriptionQuery): (client: string, filter: string) => boolean {
   const wanted = text.toLowerCase()

@@ -4,6 +4,7 @@ import type { InboxId, TenantId } from '../../domain/ids.ts'
 import { type Inbox, type InboxHead, type InboxSubscription, isSessionName } from '../../inbox/index.ts'
 import {
   clientAt,
+  filterAt,
   pageOfSubscriptions,
   positionAfter,
   type SubscriptionQuery,
@@ -21,7 +22,7 @@ const BATCHES_MAX = 40
 const BATCH_SUBSCRIPTIONS = 2_000
 export const NODE_DEADLINE_MS = 5_000
 
-export type StoredSessions = Pick<Inbox, 'head' | 'list' | 'subscriptions'>
+export type StoredSessions = Pick<Inbox, 'head' | 'list' | 'subscriptionPage'>
 
 export type FoundSubscriptions = Static<typeof ALL_SUBSCRIPTIONS>
 
@@ -93,29 +94,42 @@ interface OfflineScan<Row> {
   checkpoint(): Promise<void>
 }
 
-/** Scans the subscriptions of offline sessions in a bounded step. `until` is where it ended, or null at the end. */
+/**
+ * Scans the subscriptions of offline sessions in a bounded step. `until` is where it ended, or null at the end. Only the
+ * first `limit + 1` rows in order have no gaps, so pass them to `pageOfSubscriptions` with the same limit.
+ */
 export async function scanOffline<Row>(
   inbox: StoredSessions,
   { tenant, select, checkpoint, ...query }: OfflineScan<Row>,
 ): Promise<{ found: Row[]; until: string | null }> {
   const found: Row[] = []
-  const read = async (head: InboxHead | null) => {
+  // A session that has more rows than a page ends that page, so the rest of it is not read.
+  const read = async (head: InboxHead | null, after = '') => {
     if (head === null || head.connection !== null || head.subscriptions === 0) return
-    for (const each of await inbox.subscriptions(head)) {
-      const row = select(head.inbox, each)
-      if (row !== null) found.push(row)
+    for (let page = { after, limit: query.limit + 1 }, rows = 0; rows <= query.limit;) {
+      const { subscriptions, hasMore } = await inbox.subscriptionPage(head, page)
+      for (const each of subscriptions) {
+        const row = select(head.inbox, each)
+        if (row === null) continue
+        found.push(row)
+        rows++
+      }
+      if (!hasMore) return
+      page = { after: subscriptions.at(-1)!.filter, limit: BATCH_SUBSCRIPTIONS }
     }
   }
   const isNeeded = (client: string) => query.until === null || compareUtf8(positionAfter(client), query.until) < 0
   let after: string | null = clientAt(query.after)
   // The previous page may have ended within this client's subscriptions.
-  if (isSessionName(after)) await read(await inbox.head(keyOf(tenant, after)))
+  const filter = filterAt(query.after)
+  if (filter !== null && isSessionName(after)) await read(await inbox.head(keyOf(tenant, after)), filter)
+  if (found.length > query.limit) return { found, until: positionAfter(after) }
   let batches = 0
   do {
     const cursor = after === '' ? {} : { after: after as InboxId }
     const { heads, next } = await inbox.list(tenant, { limit: BATCH_SESSIONS, detached: true, ...cursor })
     const batch = firstBatch(heads)
-    await Promise.all(batch.map(read))
+    await Promise.all(batch.map((head) => read(head)))
     await checkpoint()
     after = batch.length < heads.length ? batch.at(-1)!.inbox : (next as string | null)
   } while (after !== null && isNeeded(after) && found.length < query.limit && ++batches < BATCHES_MAX)

@@ -193,6 +193,7 @@ export function subscriptionCalls(ranges: InboxRanges, confirmer: SubscriptionCo
       return (await proposeAs(ranges, owner, { type: 'unsubscribe', ...fenceOf(owner), filters })).existed
     },
     subscriptions: async (key) => (await queryAt(ranges, { type: 'filters', key: inboxKey(key) })).subscriptions,
+    subscriptionPage: (key, page) => queryAt(ranges, { type: 'filters', key: inboxKey(key), page }),
   }
 }
 

@@ -59,6 +59,14 @@ export interface SubscriptionCalls {
   unsubscribe(owner: SessionHandle, filters: readonly string[]): Promise<boolean[]>
   /** Returns a session's subscriptions, or an empty list if the session does not exist. */
   subscriptions(key: InboxKey): Promise<InboxSubscription[]>
+  /**
+   * Returns the first `limit` subscriptions whose filters follow `after`, in UTF-8 order. It reads no others. During an
+   * upgrade from 0.8.0, the result may have all of the session's subscriptions.
+   */
+  subscriptionPage(
+    key: InboxKey,
+    page: { after: string; limit: number },
+  ): Promise<{ subscriptions: InboxSubscription[]; hasMore?: true }>
 }
 
 export interface Qos2Calls {

@@ -13,6 +13,7 @@ import type * as proto from '../../rpc/generated/mqtt.ts'
 import { REASON } from '../codec/index.ts'
 import type { Dependencies } from '../dependencies.ts'
 import { type Busy, type BusyQuery, findBusy } from '../metrics/top-clients.ts'
+import { firstFilters } from '../paging.ts'
 import { SAMPLE_MS } from '../service.ts'
 import type { AdminSubscription } from '../session/subscriptions.ts'
 import {
@@ -200,9 +201,9 @@ export class OpenSessions {
     const { texts, more } = first.finish()
     const found: ClientSubscription[] = []
     for (const client of texts) {
-      for (const each of this.subscriptions(tenant, client) ?? []) {
-        if (matches(client, each.filter)) found.push(toClientSubscription(client, each))
-      }
+      const all = this.subscriptions(tenant, client) ?? []
+      for (const each of firstFilters(all, query.limit + 1, (filter) => matches(client, filter)))
+        found.push(toClientSubscription(client, each))
       if (found.length > query.limit) break
     }
     return pageOfSubscriptions(found, query.limit, more ? positionAfter(texts.at(-1)!) : null)

@@ -322,6 +322,24 @@ test('the subscriptions of a session can be edited from outside only while it is
   expect(await world.inbox.subscriptions({ tenant: TENANT, inbox: 'none' as InboxId })).toEqual([])
 })
 
+test('a page of subscriptions follows a filter in UTF-8 order, and ends at its limit', async () => {
+  const world = new World()
+  const owner = await world.owner('c')
+  const filters = ['a', 'a/b', 'b', '\uff21', '\u{1f600}']
+  await world.inbox.subscribe(
+    owner,
+    filters.toReversed().map((filter) => plain(filter)),
+  )
+  const page = async (after: string, limit: number) => {
+    const { subscriptions, hasMore = false } = await world.inbox.subscriptionPage(owner, { after, limit })
+    return [subscriptions.map(({ filter }) => filter), hasMore]
+  }
+  expect(await page('', 5)).toEqual([filters, false])
+  expect(await page('a', 2)).toEqual([['a/b', 'b'], true])
+  expect(await page('c', 1)).toEqual([['\uff21'], true])
+  expect(await page('\u{1f600}', 1)).toEqual([[], false])
+})
+
 test('a session is expired early only if it has stayed offline since the given time', async () => {
   const world = new World().start()
   const owner = await world.owner('c', { will: will('gone', 60) })

@@ -1,5 +1,5 @@
 import type { InboxId } from '../../../domain/ids.ts'
-import { compareBytes, earlierEnd, laterStart, within } from '../../../kv/engine/bytes.ts'
+import { compareBytes, earlierEnd, keyAfter, laterStart, within } from '../../../kv/engine/bytes.ts'
 import { rowsOf } from '../../../kv/engine/scan.ts'
 import { getMany } from '../../../kv/range/boundary.ts'
 import type { QueryContext, Reader } from '../../../kv/range/coprocessor.ts'
@@ -19,6 +19,7 @@ import {
   PART_FILTER,
   parseStart,
   partStart,
+  textKey,
   textOf,
   withKind,
 } from '../../store/schema.ts'
@@ -130,15 +131,20 @@ function list(request: ListQuery, reader: Reader, context: QueryContext): ListRe
   return { type: 'list', heads, next, last: last === null ? null : parseStart(last).inbox }
 }
 
+/** Release 0.8.0 ignores `page`, and returns all subscriptions. */
 function readFilters(
-  { key }: { key: Uint8Array },
+  { key, page }: { key: Uint8Array; page?: { after: string; limit: number } },
   reader: Reader,
-): { type: 'filters'; subscriptions: InboxSubscription[] } {
+): { type: 'filters'; subscriptions: InboxSubscription[]; hasMore?: true } {
   const session = readRecord(reader, key, SESSION_RECORD)
   if (session === null || session.filters === 0) return { type: 'filters', subscriptions: [] }
   const prefix = partStart(key, session.incarnation, PART_FILTER)
-  const cursor = reader.cursor({ start: prefix, end: after(prefix) })
-  const subscriptions = Array.from(rowsOf(cursor), (row) => decodeSubscription(textOf(row.key, prefix), row.value))
+  const start = page === undefined ? prefix : keyAfter(textKey(prefix, page.after))
+  const subscriptions: InboxSubscription[] = []
+  for (const row of rowsOf(reader.cursor({ start, end: after(prefix) }))) {
+    if (subscriptions.length === page?.limit) return { type: 'filters', subscriptions, hasMore: true }
+    subscriptions.push(decodeSubscription(textOf(row.key, prefix), row.value))
+  }
   return { type: 'filters', subscriptions }
 }
 
