@@ -33,6 +33,7 @@ import { backupCommand } from './features/backup/command.ts'
 import { connectorCommands } from './features/connectors/commands.ts'
 import { consoleCommand } from './features/console/command.ts'
 import { delayedCommand } from './features/delayed.ts'
+import { growthCommand } from './features/growth/command.ts'
 import { queuesCommand } from './features/queues/command.ts'
 import { rulesCommand } from './features/rules/command.ts'
 import { streamsCommands } from './features/stream/commands.ts'
@@ -183,6 +184,7 @@ apiCommands(program)
 scrapeCommand(program)
 sessionsCommand(program)
 usersCommand(program)
+growthCommand(program)
 tenantsCommand(program)
 idleTenantsCommand(program)
 definitionsCommand(program)
