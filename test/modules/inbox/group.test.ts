@@ -764,7 +764,7 @@ describe.each([GROUP, ORDERED])('a message that a member may not receive (ordere
     expect(dropped).toEqual([])
   })
 
-  test('waits for an offline member, also behind 10,000 others', { tags: group.ordered ? [] : ['long'] }, async () => {
+  test('waits for an offline member, also behind 10,000 others', async () => {
     const team = new Team(group, { messagesMax: 20_000, bytesMax: 2 ** 30 })
     const allowed = await team.join('b')
     allowed.client.feed.close()

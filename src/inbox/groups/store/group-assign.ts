@@ -82,7 +82,7 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
   const capacity = Math.min(left, totalCapacity(opened, online))
   if (capacity === 0) return
   const passable = (group.pins?.length ?? 0) + (group.aside?.length ?? 0)
-  const limit = Math.min(unplacedCount(group), group.followsDemand ? capacity + passable : left)
+  const limit = Math.min(unplacedCount(group), capacity + passable, group.followsDemand ? Number.POSITIVE_INFINITY : left)
   const returned = limit === 0 ? [] : returnedEntries(txn, opened, limit)
   let passed = 0
   for (const { key } of returned) {
@@ -99,6 +99,8 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
     if (member === null) return
     txn.delete(key)
     group.returned--
+    // Otherwise each later command of the batch would step over all the keys that the earlier ones have deleted.
+    if (passed === 0) inbox.returnedFrom = sequenceOf(key) + 1
     if (assignEntry(txn, opened, member, sequenceOf(key))) left--
   }
   // Messages that a member of the shared subscription left unacknowledged must be redelivered before any new message,

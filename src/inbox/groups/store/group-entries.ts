@@ -8,7 +8,7 @@ import type { QoS } from '../../../domain/message.ts'
 import type { FeedEntry } from '../../contract.ts'
 import { decodeEntry } from '../../queue/store/queue-entry-codec.ts'
 import type { QueueState } from '../../queue/store/queue-record.ts'
-import { after, isOrderedGroup, PART_RETURNED, partStart, sequenceKey, sequenceOf } from '../../store/schema.ts'
+import { isOrderedGroup, PART_RETURNED, partStart, sequenceKey, sequenceOf } from '../../store/schema.ts'
 import type { InboxState, InboxTxn } from '../../store/transaction.ts'
 import type { Assigned, Assignments } from './assignments.ts'
 import type { GroupMember, SharedGroupRecord } from './group-record.ts'
@@ -110,13 +110,14 @@ export function unplacedCount({ returned, members, unclaimed }: SharedGroupRecor
   return returned - members.reduce((sum, { waiting }) => sum + waiting, unclaimed?.waiting ?? 0)
 }
 
+/** Returns the first entries that await redelivery and are in no backlog. */
 export function returnedEntries(
   txn: InboxTxn,
   { inbox, queue }: GroupContext,
-  limit = ASSIGN_MAX,
+  limit: number,
 ): { key: Uint8Array; value: Uint8Array }[] {
   const prefix = partStart(inbox.key, queue.incarnation, PART_RETURNED)
-  return txn.scan({ start: sequenceKey(prefix, inbox.returnedFrom), end: after(prefix) }, limit)
+  return txn.scan({ start: sequenceKey(prefix, inbox.returnedFrom), end: sequenceKey(prefix, queue.tail + 1) }, limit)
 }
 
 /**
