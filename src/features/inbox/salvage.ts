@@ -1,6 +1,7 @@
 import { CONNECTORS_SECTION, recordKey } from '../../connectors/manager/records.ts'
 import { parseConnectorInbox } from '../../domain/connector-inbox.ts'
 import { InboxExporter } from '../../inbox/backup/export.ts'
+import { entriesAt } from '../../inbox/queue/store/entry-pack.ts'
 import { decodeEntry } from '../../inbox/queue/store/queue-entry-codec.ts'
 import { decodeQueueState } from '../../inbox/queue/store/queue-record.ts'
 import { UNKNOWN_LIMITS } from '../../inbox/reconcile/session.ts'
@@ -34,7 +35,10 @@ export const INBOX_SALVAGE: KeySpaceSalvage = {
     if (start === null) return false
     const rest = key.subarray(start.length)
     if (rest.length === 1) return rest[0] === KIND_QUEUE_STATE && decodeQueueState(value).head > 0
-    if (isEntryKey(key, start)) return rest.length === PARTS_BYTES + 9 && decodeEntry(1, 0, false, value).qos <= 2
+    if (isEntryKey(key, start)) {
+      if (rest.length !== PARTS_BYTES + 9) return false
+      return entriesAt({ key, value }).every((entry) => decodeEntry(1, 0, false, entry.value).qos <= 2)
+    }
     return rest[0] === KIND_PARTS && rest[PARTS_BYTES] === PART_FILTER && decodeSubscription('', value).options.qos <= 2
   },
   async open({ reader, meta, ranges, reconcile, report }) {

@@ -1,24 +1,21 @@
 import { hlcToMs } from '../../base/time/hlc.ts'
-import { rowsOf } from '../../kv/engine/scan.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { pauseEndOf } from '../dead-letters/store/dead-letter-pause.ts'
 import { type Division, qos0AtMsOf, readGroup, type SharedGroupRecord } from '../groups/store/group-record.ts'
 import { childrenOf, partitionIn } from '../partitions/store/partitions.ts'
+import { storedEntries } from '../queue/store/entry-pack.ts'
 import { decodeEntry } from '../queue/store/queue-entry-codec.ts'
 import { QUEUE_RECORD, type QueueState } from '../queue/store/queue-record.ts'
 import { refusesMessages } from '../queue/store/refusal.ts'
 import { SESSION_RECORD, type Session } from '../sessions/store/session-record.ts'
 import { readRecord } from '../store/records.ts'
 import {
-  after,
   isTransientMember,
   keyOf,
   ownerNameOf,
   PART_ENTRY,
   parseStart,
   partStart,
-  sequenceKey,
-  sequenceOf,
   transientClientOf,
 } from '../store/schema.ts'
 import { type BacklogIndex, kindOf } from './backlog-index.ts'
@@ -113,10 +110,9 @@ export function oldestAgeSeconds(tracked: TrackedQueue, state: QueueState, reade
 
 function readOldest(tracked: TrackedQueue, { incarnation, head }: QueueState, reader: Reader): number | null {
   const prefix = partStart(keyOf(tracked.name), incarnation, PART_ENTRY)
-  const start = sequenceKey(prefix, Math.max(head, tracked.firstSequence))
   let isFirst = true
-  for (const { key, value } of rowsOf(reader.cursor({ start, end: after(prefix) }))) {
-    if (isFirst) tracked.firstSequence = sequenceOf(key)
+  for (const { sequence, value } of storedEntries(reader, prefix, Math.max(head, tracked.firstSequence))) {
+    if (isFirst) tracked.firstSequence = sequence
     isFirst = false
     const { message } = decodeEntry(0, 0, false, value)
     if (message !== null) return message.timestamp

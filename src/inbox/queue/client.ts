@@ -1,6 +1,8 @@
 import type { Logger } from '../../base/logging.ts'
 import type { Clock, Random } from '../../base/time/clock.ts'
+import type { Gate } from '../../cluster/feature-gates.ts'
 import { SpaceCeilings } from '../../domain/space-ceiling.ts'
+import { SHARING_KEYS_MIN } from '../../kv/engine/disk/value-dedup.ts'
 import type { QueueCalls, QueueSize } from '../contract.ts'
 import { mutatePartitions, throughPartitions } from '../partitions/tree.ts'
 import { fenceOf, type InboxRanges, inboxKey, queryAt } from '../ranges.ts'
@@ -21,10 +23,11 @@ interface Parts {
   random: Random
   log: Logger
   ceilings?: SpaceCeilings
+  isOpen(gate: Gate): boolean
 }
 
 export function queueCalls(
-  { ranges, clock, random, log, ceilings = new SpaceCeilings() }: Parts,
+  { ranges, clock, random, log, isOpen, ceilings = new SpaceCeilings() }: Parts,
   qos0: Qos0Router,
 ): QueueCalls & { fullQueues: FullQueues } {
   const reviews = new LimitReviews(ranges)
@@ -40,6 +43,8 @@ export function queueCalls(
       const insert: UpkeptInsert = given.dedup ? { ...given, dedup: { keepsRecent: true, ...given.dedup } } : given
       const hasUpkeep = insert.isAdmitted === true
       if (hasUpkeep) insert.limitsAtMs = insert.limits?.changedAtMs(tenant) ?? 0
+      // The engine stores a message for many queues only once, which it could not do inside their packs.
+      if (!insert.isSlice && insert.targets.length < SHARING_KEYS_MIN && isOpen('packed-queues')) insert.mayPack = true
       const ceiling = ceilings.of(tenant)
       if (ceiling !== undefined) insert.extension = { ceilingBytes: ceiling.bytes }
       const finish = hasUpkeep || insert.extension !== undefined ? feedback.track(tenant, insert, done) : done

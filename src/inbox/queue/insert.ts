@@ -41,6 +41,7 @@ export interface InsertLog {
 /** An insert with what the upkeep of its queues needs. */
 export interface UpkeptInsert extends Insert {
   limitsAtMs?: number
+  mayPack?: true | undefined
   /** Set while the tenant has a ceiling. */
   extension?: { ceilingBytes: number }
 }
@@ -159,7 +160,7 @@ function sliceKeyOf(tenant: TenantId, inbox: InboxId): Buffer {
 
 export function toCommand(
   tenant: TenantId,
-  { message, dedup, allowance, limitsAtMs, extension, isSlice }: UpkeptInsert,
+  { message, dedup, allowance, limitsAtMs, mayPack, extension, isSlice }: UpkeptInsert,
   target: InsertTarget,
 ): InsertCommand {
   const command: InsertCommand = {
@@ -174,6 +175,7 @@ export function toCommand(
     dedup: target.isCopy === true ? null : dedup,
     countsDrops: true,
     limitsAtMs,
+    mayPack,
   }
   if (target.copies !== undefined) command.copies = target.copies
   if (target.orderBy !== undefined) command.orderBy = target.orderBy

@@ -1,4 +1,3 @@
-import { rowsOf } from '../../kv/engine/scan.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
 import { under } from '../../kv/range/reconcile.ts'
 import { orderingKeyIn } from '../groups/store/group-entries.ts'
@@ -17,6 +16,7 @@ import {
   partitionInbox,
   rootInbox,
 } from '../partitions/store/partitions.ts'
+import { hasEntry, storedEntries } from '../queue/store/entry-pack.ts'
 import type { QueueState } from '../queue/store/queue-record.ts'
 import { FIRST_WINDOW } from '../sessions/store/session.ts'
 import { SESSION_RECORD } from '../sessions/store/session-record.ts'
@@ -29,7 +29,6 @@ import {
   parseStart,
   partStart,
   sequenceKey,
-  sequenceOf,
 } from '../store/schema.ts'
 import { groupTimers } from '../timers/store/timers.ts'
 import type { Inbox } from './records.ts'
@@ -60,13 +59,10 @@ export function reconcileGroup(inbox: Inbox, hasLoss: boolean): void {
     if (handover !== undefined) handover.needsReview = handover.needsPlacement = true
     const prefixOf = (part: number) => partStart(inbox.start, queue.incarnation, part)
     for (const sequence of placed) queue.window = Math.max(queue.window, sequence)
-    const handedOut = {
-      start: sequenceKey(prefixOf(PART_ENTRY), queue.head),
-      end: sequenceKey(prefixOf(PART_ENTRY), queue.window + 1),
-    }
-    for (const { key: entry, value } of rowsOf(pass.scope.reader.cursor(handedOut))) {
-      if (placed.has(sequenceOf(entry))) continue
-      pass.set(sequenceKey(prefixOf(PART_RETURNED), sequenceOf(entry)), Buffer.from(orderingKeyIn(group, value)))
+    const handedOut = storedEntries(pass.scope.reader, prefixOf(PART_ENTRY), queue.head, queue.window)
+    for (const { sequence, value } of handedOut) {
+      if (placed.has(sequence)) continue
+      pass.set(sequenceKey(prefixOf(PART_RETURNED), sequence), Buffer.from(orderingKeyIn(group, value)))
       group.returned++
     }
     inbox.correct('group', group)
@@ -92,7 +88,7 @@ function countPlacements(
     const counts = found.get(member)
     const isValid = isReturned
       ? pass.expect(
-          !hasLoss || ((member === '' || counts !== undefined) && pass.has(sequenceKey(entries, sequences[0]!))),
+          !hasLoss || ((member === '' || counts !== undefined) && hasEntry(pass.scope.reader, entries, sequences[0]!)),
           'A message that awaits redelivery is lost, or its member is',
         )
       : pass.expect(

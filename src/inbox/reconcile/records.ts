@@ -10,6 +10,7 @@ import { decodeEvicted } from '../groups/store/evicted-members.ts'
 import { GROUP_RECORD, TOMBSTONE_RECORD } from '../groups/store/group-record.ts'
 import { PRESENCE_RECORD } from '../presence/store/presence-record.ts'
 import { decodeMarks } from '../queue/store/dedup.ts'
+import { entriesIn, hasEntry } from '../queue/store/entry-pack.ts'
 import { decodeEntry, failureOf, isReleased } from '../queue/store/queue-entry-codec.ts'
 import { QUEUE_RECORD, type QueueState } from '../queue/store/queue-record.ts'
 import { NUMBERS_RECORD } from '../sessions/store/numbers-record.ts'
@@ -29,7 +30,6 @@ import {
   parseStart,
   partStart,
   readU64,
-  sequenceKey,
   sequenceOf,
   type TimerKind,
   timerKey,
@@ -135,16 +135,19 @@ export class Inbox {
     switch (rest[9]) {
       case PART_ENTRY: {
         demand(name.length === 8, 'The key of a queue entry is malformed')
-        const sequence = readU64(name, 0)
         const queue = this.records.queue?.incarnation === incarnation ? this.records.queue : null
-        parts.lowest ||= sequence
-        parts.highest = sequence
-        if (sequence > (queue?.tail ?? 0)) parts.later++
-        if (sequence >= (queue?.head ?? 0)) {
-          parts.counts.messages++
-          parts.counts.bytes += value.length
+        const entries = entriesIn(readU64(name, 0), value)
+        for (const { sequence, value: entry } of entries) {
+          parts.lowest ||= sequence
+          parts.highest = sequence
+          if (sequence > (queue?.tail ?? 0)) parts.later++
+          if (sequence >= (queue?.head ?? 0)) {
+            parts.counts.messages++
+            parts.counts.bytes += entry.length
+          }
         }
-        return checkEntry(sequence, value)
+        for (const entry of entries) checkEntry(entry.sequence, entry.value)
+        return
       }
       case PART_DEAD:
         demand(name.length === 8, 'The key of a dead letter is malformed')
@@ -169,7 +172,7 @@ export class Inbox {
         const member = name.subarray(0, -9).toString()
         const sequences = assignedIn(sequenceOf(key), value).map(({ sequence }) => sequence)
         const entries = partStart(this.start, incarnation, PART_ENTRY)
-        const isQueued = sequences.every((sequence) => pass.has(sequenceKey(entries, sequence)))
+        const isQueued = sequences.every((sequence) => hasEntry(pass.scope.reader, entries, sequence))
         if (isQueued) parts.placements.push({ key, member, isReturned: false, sequences })
         pass.expect(isQueued, `Shared subscription member "${member}" is assigned a message that is not in the queue`)
         return pass.set(key, null)

@@ -24,10 +24,12 @@ const VERSION = 1
 
 /** This code and a `CommandExtension` precede the type code of a command that has one (since 0.6.0). */
 const EXTENSION = 127
+/** This code precedes the type code of an insert with `mayPack`, and follows its extension. */
+const MAY_PACK = 126
 
 const BY_CODE: { type: string; read: Layout<Command>['read'] }[] = []
 for (const [type, { code, read }] of COMMAND_TABLE) {
-  assert(code < EXTENSION && BY_CODE[code] === undefined, `The command ${type} must have a type code of its own`)
+  assert(code < MAY_PACK && BY_CODE[code] === undefined, `The command ${type} must have a type code of its own`)
   BY_CODE[code] = { type, read }
 }
 
@@ -56,6 +58,7 @@ export function encodeCommands(commands: readonly Command[]): Uint8Array {
       writer.u8(EXTENSION)
       writeExtension(writer, 'CommandExtension', command.extension)
     }
+    if (command.type === 'insert' && command.mayPack) writer.u8(MAY_PACK)
     if (command.type === 'insert' && command.countsDrops) insertCodes.write(writer, command)
     else writer.u8(definition.code)
     writer.bytes(command.key)
@@ -75,11 +78,16 @@ export function decodeCommands(entry: Uint8Array): Command[] {
   for (let left = reader.varint(); left > 0; left--) {
     const first = reader.u8()
     const extension = first === EXTENSION ? readExtension(reader, 'CommandExtension') : undefined
-    const code = extension === undefined ? first : reader.u8()
+    const second = extension === undefined ? first : reader.u8()
+    const code = second === MAY_PACK ? reader.u8() : second
     const command: Command = InsertCodes.includes(code)
       ? insertCodes.read(reader, code, messages)
       : readCommand(reader, code, messages)
     if (extension !== undefined) command.extension = extension
+    if (second === MAY_PACK) {
+      if (command.type !== 'insert') throw damaged('a command in the log entry has the flag of an insert')
+      command.mayPack = true
+    }
     commands.push(command)
   }
   reader.end()

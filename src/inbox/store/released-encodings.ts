@@ -143,6 +143,7 @@ function readInsert(reader: RecordReader, key: Uint8Array, messages: readonly Me
     dedup,
     countsDrops: undefined,
     limitsAtMs: undefined,
+    mayPack: undefined,
   }
   if (!hasCopies) return command
   const copies = reader.list(readCopy)

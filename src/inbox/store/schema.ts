@@ -27,7 +27,7 @@ import { damaged } from './wire.ts'
  *                            | 0x0a                            -> presence     the client's latest state
  *                            | 0x0b                            -> tombstone    of a declared group that was deleted
  *                            | 0x0c member                     -> a session that a full group has evicted
- *                            | 0x10 incarnation u64 BE | 0x01 sequence u64 BE             -> queue entry
+ *                            | 0x10 incarnation u64 BE | 0x01 sequence u64 BE             -> queue entry, or a pack of 16
  *                                                      | 0x02 filter                      -> subscription
  *                                                      | 0x03 publisher                   -> deduplication marks
  *                                                      | 0x04 member 0x00 row u64 BE      -> see `assignments.ts`

@@ -16,6 +16,7 @@ import {
 } from '../groups/store/group-record.ts'
 import { partitionIn } from '../partitions/store/partitions.ts'
 import { PRESENCE_RECORD, type PresenceRecord } from '../presence/store/presence-record.ts'
+import { EntryTable } from '../queue/store/entry-table.ts'
 import { EntryCache, isReleased, RELEASED_VALUE } from '../queue/store/queue-entry-codec.ts'
 import { QUEUE_RECORD, type QueueState } from '../queue/store/queue-record.ts'
 import { NUMBERS_RECORD, type PublishNumbers } from '../sessions/store/numbers-record.ts'
@@ -138,7 +139,7 @@ export class InboxState {
    * again, the number changes and the cache is outdated.
    */
   #incarnation = 0
-  #entries: SequenceTable | null = null
+  #entries: EntryTable | null = null
   #assignments: Map<string, Assignments> | null = null
 
   constructor(reader: Reader, writes: Write[], key: Uint8Array, name: string) {
@@ -212,6 +213,7 @@ export class InboxState {
   deleteQueue(): void {
     this.reportsHolders = true
     this.queue.set(null)
+    this.#entries = null
     this.#assignments = null
     if (this.restoreMark.get() !== null) this.restoreMark.set(null)
   }
@@ -220,9 +222,12 @@ export class InboxState {
    * Returns the queue's messages, keyed by sequence number. `incarnation` distinguishes the queue from deleted ones
    * that had the same name.
    */
-  entries(incarnation: number): SequenceTable {
+  entries(incarnation: number): EntryTable {
     this.#select(incarnation)
-    this.#entries ??= new SequenceTable(this.#reader, this.#writes, partStart(this.key, incarnation, PART_ENTRY))
+    this.#entries ??= new EntryTable(
+      new SequenceTable(this.#reader, this.#writes, partStart(this.key, incarnation, PART_ENTRY)),
+      this.queue.get()?.tail ?? 0,
+    )
     return this.#entries
   }
 
@@ -251,6 +256,7 @@ export class InboxState {
   }
 
   commit(writes: Write[]): void {
+    this.#entries?.flush()
     if (this.#assignments !== null) for (const assignments of this.#assignments.values()) assignments.flush()
     this.queue.commit(writes)
     this.#session?.commit(writes)

@@ -29,6 +29,7 @@ import {
   type PresenceRecord,
 } from '../../../src/inbox/presence/store/presence-record.ts'
 import { type DedupMarks, decodeMarks, encodeMarks } from '../../../src/inbox/queue/store/dedup.ts'
+import { decodePack, encodePack } from '../../../src/inbox/queue/store/entry-pack.ts'
 import { decodeEntry, encodeEntry, RELEASED_VALUE } from '../../../src/inbox/queue/store/queue-entry-codec.ts'
 import {
   decodeQueueState,
@@ -382,7 +383,29 @@ test('every release assigns a publisher to the same member', () => {
   ])
 })
 
+frozen<Command>(
+  'a command behind the gate packed-queues',
+  { encode: (command) => encodeCommands([command]), decode: (bytes) => decodeCommands(bytes)[0] },
+  {
+    insert: [
+      { ...(commands.insert![0] as InsertCommand), mayPack: true },
+      '01012101054318bcfe568000000000012c00030002000000020000612f62703101016869 01 7e 00 0574006331007dac02000205ac020270319003de02',
+    ],
+  },
+)
+
 // --- records on disk
+
+frozen<Uint8Array[]>(
+  'a pack of queue entries',
+  { encode: encodePack, decode: decodePack },
+  {
+    short: [
+      Array.from({ length: 16 }, (_, i) => Buffer.alloc(1 + (i % 2), i)),
+      `83 ${'0001 0002'.repeat(8)} 00 0101 02 0303 04 0505 06 0707 08 0909 0a 0b0b 0c 0d0d 0e 0f0f`,
+    ],
+  },
+)
 
 test('a record of another version is refused', () => {
   expect(() => open(Uint8Array.of(2, 0))).toThrow('it has version 2')

@@ -7,6 +7,7 @@ import { compareBytes, earlierEnd, equalKeys, laterStart } from '../../../kv/eng
 import type { Cursor, Scan } from '../../../kv/engine/engine.ts'
 import type { QueryContext, Reader } from '../../../kv/range/coprocessor.ts'
 import { GROUP_RECORD } from '../../groups/store/group-record.ts'
+import { entriesAt, rowBounds, type StoredEntry } from '../../queue/store/entry-pack.ts'
 import { failureOf, isReleased, packetIdOf, qosOf, withFailure } from '../../queue/store/queue-entry-codec.ts'
 import { decodeQueueState, type QueueState } from '../../queue/store/queue-record.ts'
 import { NUMBERS_RECORD } from '../../sessions/store/numbers-record.ts'
@@ -213,16 +214,17 @@ class PageReader {
   #readQueued(part: InboxPart, position: InboxPosition, queue: QueueState, dead: Cursor | null): boolean {
     if (queue.messages === 0) return true
     const { key, entries } = part
-    const cursor = this.#cursor
     const prefix = partStart(key, position.incarnation, PART_ENTRY)
-    const end = sequenceKey(prefix, position.tail + 1)
     const bindings = isGroupStart(key) ? this.#bindingsOf(key, position) : null
-    let found = this.#seek(sequenceKey(prefix, Math.max(position.sequence, queue.head)))
-    for (; found && compareBytes(cursor.key, end) < 0; found = cursor.next()) {
-      if (dead !== null && !this.#readDeadLetters(part, position, dead, sequenceOf(cursor.key))) return false
+    for (const { sequence, value: stored } of this.#stored(
+      prefix,
+      Math.max(position.sequence, queue.head),
+      position.tail,
+    )) {
+      if (dead !== null && !this.#readDeadLetters(part, position, dead, sequence)) return false
       // In a backup, only dead letters have a failure record.
-      const value = failureOf(cursor.value) === undefined ? cursor.value : withFailure(cursor.value, undefined)
-      const sequence = (position.sequence = sequenceOf(cursor.key))
+      const value = failureOf(stored) === undefined ? stored : withFailure(stored, undefined)
+      position.sequence = sequence
       const isSent = sequence <= position.sentUpTo && qosOf(value) > 0
       const binding = isSent ? bindings?.get(sequence) : undefined
       const member = binding?.member ?? ''
@@ -230,9 +232,17 @@ class PageReader {
       const packetId = isSent && bindings === null ? packetIdOf(sequence) : (binding?.packetId ?? 0)
       // Skip a message that the client received while this queue was being exported. Its entry remains, but no longer
       // has the message's content.
-      if (packetId !== 0 || !isReleased(value)) entries.push([sequence, packetId, member, Buffer.from(value)])
+      if (packetId !== 0 || !isReleased(value)) entries.push([sequence, packetId, member, value])
     }
     return true
+  }
+
+  *#stored(prefix: Uint8Array, first: number, last: number): Generator<StoredEntry> {
+    const cursor = this.#cursor
+    const { start, end } = rowBounds(prefix, first, last)
+    for (let found = this.#seek(start); found && compareBytes(cursor.key, end) < 0; found = cursor.next()) {
+      yield* entriesAt(cursor, first, last)
+    }
   }
 
   /**

@@ -82,7 +82,11 @@ function assignAny(txn: InboxTxn, opened: GroupContext, online: readonly GroupMe
   const capacity = Math.min(left, totalCapacity(opened, online))
   if (capacity === 0) return
   const passable = (group.pins?.length ?? 0) + (group.aside?.length ?? 0)
-  const limit = Math.min(unplacedCount(group), capacity + passable, group.followsDemand ? Number.POSITIVE_INFINITY : left)
+  const limit = Math.min(
+    unplacedCount(group),
+    capacity + passable,
+    group.followsDemand ? Number.POSITIVE_INFINITY : left,
+  )
   const returned = limit === 0 ? [] : returnedEntries(txn, opened, limit)
   let passed = 0
   for (const { key } of returned) {

@@ -1,10 +1,10 @@
-import { readFirst } from '../../../kv/engine/scan.ts'
 import type { QueryContext, Reader } from '../../../kv/range/coprocessor.ts'
 import { CONNECTOR_RECORD } from '../../connectors/store/connector-record.ts'
 import { isOnline } from '../../groups/store/group-entries.ts'
 import { readGroup } from '../../groups/store/group-record.ts'
 import { readChildren } from '../../partitions/store/group-division.ts'
 import { reachesCeiling, spaceBelowCeiling } from '../../queue/store/ceiling.ts'
+import { storedEntries } from '../../queue/store/entry-pack.ts'
 import { decodeEntry } from '../../queue/store/queue-entry-codec.ts'
 import { isExpiryDue, isPassRunning } from '../../queue/store/queue-expiry.ts'
 import { QUEUE_RECORD, type QueueState } from '../../queue/store/queue-record.ts'
@@ -13,7 +13,7 @@ import type { BacklogState } from '../../queue/store/types.ts'
 import { describeOffline } from '../../sessions/store/limit-review.ts'
 import { SESSION_RECORD } from '../../sessions/store/session-record.ts'
 import { readRecord } from '../../store/records.ts'
-import { after, PART_ENTRY, partStart, sequenceKey } from '../../store/schema.ts'
+import { PART_ENTRY, partStart } from '../../store/schema.ts'
 import { locateAll } from './locations.ts'
 
 /** What a publisher's node reads before it sends a message to a queue. */
@@ -59,7 +59,6 @@ function readBacklog(
 }
 
 function readOldestTimestamp(key: Uint8Array, { incarnation, head }: QueueState, reader: Reader): number | null {
-  const prefix = partStart(key, incarnation, PART_ENTRY)
-  const cursor = reader.cursor({ start: sequenceKey(prefix, head), end: after(prefix) })
-  return readFirst(cursor, ({ value }) => decodeEntry(0, 0, false, value).message?.timestamp ?? null)
+  const [first] = storedEntries(reader, partStart(key, incarnation, PART_ENTRY), head)
+  return (first && decodeEntry(0, 0, false, first.value).message?.timestamp) ?? null
 }

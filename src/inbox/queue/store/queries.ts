@@ -1,7 +1,8 @@
 import type { Scan } from '../../../kv/engine/engine.ts'
 import type { Reader } from '../../../kv/range/coprocessor.ts'
 import type { InboxRef } from '../../store/command.ts'
-import { PART_DEAD, PART_ENTRY, partStart, sequenceKey, sequenceOf } from '../../store/schema.ts'
+import { PART_DEAD, PART_ENTRY, partStart } from '../../store/schema.ts'
+import { rowBounds, storedEntries } from './entry-pack.ts'
 
 export const QUEUE_QUERIES = {
   entries: { read: readEntries, scan: entriesScan },
@@ -20,29 +21,27 @@ export interface EntriesQuery extends InboxRef {
 /** Contains every requested entry up to the sequence number `examined`, encoded. */
 type EntriesResult = { type: 'entries'; sequences: number[]; values: Uint8Array[]; examined: number }
 
+function prefixOf({ key, incarnation, isDead }: EntriesQuery): Buffer {
+  return partStart(key, incarnation, isDead ? PART_DEAD : PART_ENTRY)
+}
+
+/** A row may hold many entries, so the keys bound the scan. The factor allows for gaps, and for the cursor's read-ahead. */
 function entriesScan(request: EntriesQuery): Scan {
-  const { key, incarnation, from, to, limit, bytesMax } = request
-  const prefix = partStart(key, incarnation, request.isDead ? PART_DEAD : PART_ENTRY)
-  return { start: sequenceKey(prefix, from), end: sequenceKey(prefix, to + 1), keysMax: limit, bytesMax }
+  const { from, to, limit, bytesMax } = request
+  return { ...rowBounds(prefixOf(request), from, Math.min(to, from + 2 * limit)), keysMax: limit, bytesMax }
 }
 
 function readEntries(request: EntriesQuery, reader: Reader): EntriesResult {
-  const { to, limit, bytesMax } = request
+  const { from, to, limit, bytesMax } = request
   const sequences: number[] = []
   const values: Uint8Array[] = []
   let bytes = 0
-  const cursor = reader.cursor(entriesScan(request))
-  try {
-    while (cursor.next()) {
-      const sequence = sequenceOf(cursor.key)
-      sequences.push(sequence)
-      values.push(Buffer.from(cursor.value))
-      bytes += cursor.value.length
-      if (sequences.length >= limit || bytes >= bytesMax)
-        return { type: 'entries', sequences, values, examined: sequence }
-    }
-  } finally {
-    cursor.close()
+  for (const { sequence, value } of storedEntries(reader, prefixOf(request), from, to)) {
+    sequences.push(sequence)
+    values.push(value)
+    bytes += value.length
+    if (sequences.length >= limit || bytes >= bytesMax)
+      return { type: 'entries', sequences, values, examined: sequence }
   }
   return { type: 'entries', sequences, values, examined: to }
 }

@@ -2,8 +2,8 @@
  * The operations that every stored queue has: appending an entry, dropping the oldest unsent one, and deleting
  * acknowledged ones (trim). `inserts/store/` decides when to append and to drop.
  *
- * Hot path (benchmark: `persistent`). An append writes one entry, and a whole batch of them reads and writes the
- * queue's state only once. A trim deletes entries by key, without reading them.
+ * Hot path (benchmark: `persistent`). A whole batch of appends reads and writes the queue's state only once. A trim
+ * deletes entries by key, and reads at most one row for each span of `entry-pack.ts`.
  */
 
 import type { Fenced, Status } from '../../store/command.ts'
@@ -23,16 +23,14 @@ export function appendEntry(
   txn: InboxTxn,
   inbox: InboxState,
   queue: QueueState,
-  { message, qos, retain, standing, subscriptionIds }: InsertCommand,
+  { message, qos, retain, standing, subscriptionIds, mayPack }: InsertCommand,
   value: Uint8Array,
   isShortLived: boolean,
 ): void {
   const sequence = ++queue.tail
   txn.addUsage(queue, 1, value.length)
   trackExpiry(queue, sequence, message)
-  const entries = inbox.entries(queue.incarnation)
-  if (isShortLived) entries.putShortLived(sequence, value)
-  else entries.put(sequence, value)
+  inbox.entries(queue.incarnation).append(sequence, value, isShortLived, mayPack === true)
   if (queue.attached) {
     const packetId = qos === 0 ? 0 : packetIdOf(sequence)
     txn.effects.push({

@@ -31,6 +31,8 @@ export interface InsertCommand {
    * (since 0.5.0).
    */
   limitsAtMs?: number | undefined
+  /** Allows the entry to be stored in a pack (feature gate `packed-queues`). See `entry-pack.ts`. */
+  mayPack?: true | undefined
   /** Further copies of the message (since 0.3.0). */
   copies?: readonly InsertCopy[]
   /** Since 0.4.0. */

@@ -27,7 +27,7 @@ const REFERENCE_BYTES = MARK.length + NUMBER_BYTES
  * A value is stored once and shared (deduplicated) only if at least this many keys have it and it has at least this
  * many bytes. Below that, the saving is not worth an extra lookup on every read.
  */
-const KEYS_MIN = 8
+export const SHARING_KEYS_MIN = 8
 const VALUE_BYTES_MIN = 256
 
 /** Allocates the id of a deduplicated value, which several keys of one column family will refer to. */
@@ -94,7 +94,7 @@ export function findShared(writes: readonly { write: Write }[]): Set<Uint8Array>
     counts ??= new Map()
     const count = (counts.get(value) ?? 0) + 1
     counts.set(value, count)
-    if (count === KEYS_MIN) (found ??= new Set()).add(value)
+    if (count === SHARING_KEYS_MIN) (found ??= new Set()).add(value)
   }
   return found
 }

@@ -48,6 +48,7 @@ declare module 'rocksdb/binding.js' {
     gte?: Uint8Array
     lt?: Uint8Array
     reverse?: boolean
+    keys?: boolean
     values?: boolean
     fillCache?: boolean
     ignoreRangeDeletions?: boolean

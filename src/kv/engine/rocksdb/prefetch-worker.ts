@@ -17,7 +17,14 @@ const columns = binding.db_open(database, {}, () => {}) as Columns
 
 /** Iterates over a key range, which loads its blocks into RocksDB's block cache. */
 function walk({ family, start, end, keysMax, bytesMax }: Request): void {
-  const options = { column: columns[family]!, fillCache: true, highWaterMarkBytes: STEP_BYTES, gte: start, lt: end }
+  const options = {
+    column: columns[family]!,
+    fillCache: true,
+    keys: false,
+    highWaterMarkBytes: STEP_BYTES,
+    gte: start,
+    lt: end,
+  }
   withIterator({ binding, database }, options, (iterator) => {
     for (let keys = 0, bytes = 0; ;) {
       const { rows, finished } = binding.iterator_nextv_sync(iterator, STEP_ROWS)
