@@ -12,8 +12,8 @@ const HORIZON_SECONDS = 365 * 86_400
 
 /** The bytes of a node's messages, without the engine's overhead and without deleted data, which come and go. */
 export interface StoredData {
-  /** In queues and retained messages, which RocksDB copies whole when it compacts them. */
-  copied: number
+  queues: number
+  retained: number
   streams: number
 }
 
@@ -27,11 +27,12 @@ export class SpaceForecast {
    * replica is no growth.
    */
   add(data: StoredData, replicas: string | null, atMs: number): void {
-    const { copied = 0, streams = 0 } = this.#grown.at(-1) ?? {}
+    const { queues = 0, retained = 0, streams = 0 } = this.#grown.at(-1) ?? {}
     const before = replicas !== null && replicas === this.#last?.replicas ? this.#last.data : data
     this.#last = { data, replicas }
     this.#grown.push({
-      copied: copied + data.copied - before.copied,
+      queues: queues + data.queues - before.queues,
+      retained: retained + data.retained - before.retained,
       streams: streams + data.streams - before.streams,
       atMs,
     })
@@ -39,18 +40,24 @@ export class SpaceForecast {
   }
 
   /** Returns the seconds until space is short, 0 if it is, or null if the data grows too slowly or not at all. */
-  secondsLeft(disk: Pick<EngineStats, 'freeBytes' | 'diskBytes' | 'compactionBytes'>): number | null {
-    const isShort = (copied: number, streams: number): boolean => {
-      const compactionBytes = disk.compactionBytes === undefined ? 0 : Math.max(0, disk.compactionBytes + copied)
+  secondsLeft(
+    disk: Pick<EngineStats, 'freeBytes' | 'diskBytes' | 'compactionBytes' | 'queueCompactionBytesMax'>,
+  ): number | null {
+    const { compactionBytes: headroom, queueCompactionBytesMax = Number.POSITIVE_INFINITY } = disk
+    const isShort = ({ queues, retained, streams }: StoredData): boolean => {
+      // A compaction copies all retained messages, and the queues up to the engine's limit.
+      const copied = retained + Math.min(queues, Math.max(0, queueCompactionBytesMax - (headroom ?? 0)))
+      const compactionBytes = headroom === undefined ? 0 : Math.max(0, headroom + copied)
       const needed = requiredBytes({ ...disk, compactionBytes }, PRESSURE_LIMITS, SHORT_RESERVES)
-      return disk.freeBytes - copied - streams < needed
+      return disk.freeBytes - queues - retained - streams < needed
     }
-    if (isShort(0, 0)) return 0
+    if (isShort({ queues: 0, retained: 0, streams: 0 })) return 0
     const [first, last] = [this.#grown[0], this.#grown.at(-1)]
     if (first === undefined || last!.atMs - first.atMs < WINDOW_MS_MIN) return null
     const isShortAfter = (seconds: number): boolean => {
       const windows = (1_000 * seconds) / (last!.atMs - first.atMs)
-      return isShort(windows * (last!.copied - first.copied), windows * (last!.streams - first.streams))
+      const grown = (kind: keyof StoredData): number => windows * (last![kind] - first[kind])
+      return isShort({ queues: grown('queues'), retained: grown('retained'), streams: grown('streams') })
     }
     if (!isShortAfter(HORIZON_SECONDS)) return null
     let [early, late] = [0, HORIZON_SECONDS]

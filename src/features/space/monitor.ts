@@ -23,7 +23,7 @@ export interface LocalData {
 }
 
 export interface SpaceMonitorParts {
-  engine: Pick<Engine, 'stats'>
+  engine: Pick<Engine, 'stats' | 'reportLiveBytes'>
   data: LocalData
   reports: Pick<SpaceReports, 'publish'>
   /** Whether this node sets ceilings. `isFull` is true while it rejects all writes. */
@@ -99,7 +99,9 @@ export class SpaceMonitor implements MetricSource {
     const nowMs = clock.monotonic()
     const isSampled = nowMs >= this.#sampleDueMs
     if (isSampled) {
-      this.#forecast.add(data.totals(), data.replicas(), nowMs)
+      const [totals, replicas] = [data.totals(), data.replicas()]
+      this.#forecast.add(totals, replicas, nowMs)
+      if (replicas !== null) engine.reportLiveBytes?.('inbox', totals.queues)
       this.#sampleDueMs = nowMs + SAMPLE_MS - POLL_MS / 2
     }
     const spareReserves = (room.spareBytes - room.flushBytes) / room.reserveBytes

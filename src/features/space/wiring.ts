@@ -38,8 +38,8 @@ function localData({ ranges, dataPlane }: StorageParts): LocalData {
   return {
     totals() {
       const { sessions, retained } = dataPlane.storedByTenant('replicas')
-      const copied = sessions.count(null, 'bytes') + sum(inbox.sizes.connectors()) + retained.count(null, 'bytes')
-      return { copied, streams: sum(streams.localBytes()) }
+      const queues = sessions.count(null, 'bytes') + sum(inbox.sizes.connectors())
+      return { queues, retained: retained.count(null, 'bytes'), streams: sum(streams.localBytes()) }
     },
     replicas() {
       if (inbox.isCounting()) return null

@@ -57,6 +57,11 @@ export interface Engine {
    * The caller repeats it at least every second while that lasts.
    */
   reclaim?(): void
+  /**
+   * Reports the size of the messages that a family holds, about every 10 s. A deletion does not say how much it frees, so
+   * the engine learns from a fall of this size that space can be returned.
+   */
+  reportLiveBytes?(family: Family, bytes: number): void
   /** An erasure that would rewrite a whole family is only recorded until `isRequired` returns true. */
   rewriteOnlyIf?(isRequired: () => boolean): void
   /** Waits for pending writes, then releases all resources. Idempotent. */
@@ -136,6 +141,8 @@ export interface EngineStats {
   diskBytes?: number
   /** The free space that the engine's largest possible compaction needs; absent if it does not compact. */
   compactionBytes?: number
+  /** The most that growing queues can raise `compactionBytes` to; absent or Infinity if there is no limit. */
+  queueCompactionBytesMax?: number
   /** The size of the write-ahead log; absent if the engine has none. */
   logBytes?: number
   batches: number

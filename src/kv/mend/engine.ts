@@ -125,6 +125,10 @@ export class MendingEngine implements Engine {
     this.#engine.reclaim?.()
   }
 
+  reportLiveBytes(family: Family, bytes: number): void {
+    this.#engine.reportLiveBytes?.(family, bytes)
+  }
+
   rewriteOnlyIf(isRequired: () => boolean): void {
     this.#engine.rewriteOnlyIf?.(isRequired)
   }

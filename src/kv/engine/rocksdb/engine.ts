@@ -143,6 +143,10 @@ export class RocksEngine implements Engine {
     this.#writer.reclaim()
   }
 
+  reportLiveBytes(family: Family, bytes: number): void {
+    this.#writer.reportLiveBytes(family, bytes)
+  }
+
   rewriteOnlyIf(isRequired: () => boolean): void {
     this.#isRewriteRequired = isRequired
     this.#writer.rewriteOnlyIf(isRequired)

@@ -1,7 +1,7 @@
 import { readdir, stat } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import type { FamilyFiles, Manifest } from './manifest.ts'
-import { isUniversal } from './tuning.ts'
+import { headroomBytesMax, type TuningOptions } from './tuning.ts'
 
 /** What the files of a RocksDB database occupy. */
 export interface DatabaseFiles {
@@ -12,14 +12,18 @@ export interface DatabaseFiles {
   logBytes: number
   /**
    * The free space that the largest possible compaction needs. A universal compaction copies a whole family before it
-   * deletes anything. What a running compaction has already written is subtracted.
+   * deletes anything, and a leveled one a part. What running compactions have already written is subtracted.
    */
   compactionBytes: number
 }
 
 export const NO_FILES: DatabaseFiles = { families: {}, files: 0, logBytes: 0, compactionBytes: 0 }
 
-export async function readDatabaseFiles(directory: string, manifest: Manifest): Promise<DatabaseFiles> {
+export async function readDatabaseFiles(
+  directory: string,
+  manifest: Manifest,
+  tuning: TuningOptions,
+): Promise<DatabaseFiles> {
   const names = await readdir(directory)
   const sizeOf = async (files: string[]): Promise<number> => {
     let bytes = 0
@@ -34,7 +38,10 @@ export async function readDatabaseFiles(directory: string, manifest: Manifest): 
   if (!isUnchanged) await manifest.refresh()
   const families = manifest.families() ?? {}
   const logBytes = await sizeOf(names.filter((name) => name.endsWith('.log')))
-  const largest = Math.max(0, ...Object.entries(families).map(([name, { bytes }]) => (isUniversal(name) ? bytes : 0)))
+  const largest = Math.max(
+    0,
+    ...Object.entries(families).map(([name, { bytes }]) => Math.min(bytes, headroomBytesMax(tuning, name))),
+  )
   const tables = names.filter((name) => name.endsWith('.sst'))
   const files = tables.length
   if (largest === 0) return { families, files, logBytes, compactionBytes: 0 }

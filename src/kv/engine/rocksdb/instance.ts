@@ -46,7 +46,7 @@ import { freeLogPreallocation } from './preallocation.ts'
 import { Prefetcher } from './prefetcher.ts'
 import { FamilyCache, ReadCache } from './read-cache.ts'
 import { Reclaimer, runPassOnThread } from './reclaimer.ts'
-import { type ColumnName, openOptions, type TuningOptions } from './tuning.ts'
+import { type ColumnName, headroomBytesMax, needsBulkQueues, openOptions, type TuningOptions } from './tuning.ts'
 import { Usage } from './usage.ts'
 import { ValueGc } from './value-gc.ts'
 import { Writeback } from './writeback.ts'
@@ -198,16 +198,7 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
       files: () => monitor.engineStats,
       shared: this.#valueGc,
       erasures: this.#erasures,
-      runPass: (family, urgent, spans, slowScan) =>
-        runPassOnThread({
-          ...pass,
-          family,
-          spans,
-          urgent,
-          slowScan,
-          unused: this.#unusedKeySpaces(),
-          stop: this.#stopPass,
-        }),
+      runPass: (work) => runPassOnThread({ ...pass, ...work, unused: this.#unusedKeySpaces(), stop: this.#stopPass }),
     })
     this.lost = parts.opened.lost
   }
@@ -218,8 +209,10 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
     const directory = join(path, 'rocksdb')
     const binding = await loadBinding()
     try {
-      const tuning = { diskBytes: diskSpace(await statfs(path)).totalBytes, ...options.tuning }
+      const { totalBytes, freeBytes } = diskSpace(await statfs(path))
       const stored = await storedFamilies(directory)
+      const tuning: TuningOptions = { diskBytes: totalBytes, ...options.tuning }
+      tuning.hasBulkQueues ??= needsBulkQueues(tuning, { inboxBytes: stored.inbox?.bytes ?? 0, freeBytes })
       const { database, columns } = await openDatabase(binding, directory, openOptions(tuning, stored))
       const shared = new Int32Array(new SharedArrayBuffer(STATE_BYTES))
       const setup = {
@@ -239,7 +232,7 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
           if (engine !== null) engine.commit.fail(error)
         })
         const [manifest, marker] = [new Manifest(directory), new FileMarker(directory)]
-        const monitor = watchFiles(path, { manifest, marker }, options.clock ?? systemClock)
+        const monitor = watchFiles(path, { manifest, marker }, tuning, options.clock ?? systemClock)
         await monitor.start()
         await marker.update(manifest)
         engine = new RocksInstance({
@@ -392,11 +385,16 @@ export class RocksInstance extends DiskEngine implements Engine, MendSource {
     const { freeBytes, diskBytes, engineStats } = this.#monitor
     const pressure = this.#usage.pressure(this.commit.oldestWriteMs)
     const { compactionBytes, logBytes } = engineStats
-    return { freeBytes, diskBytes, compactionBytes, logBytes, ...this.commit.counts, pressure }
+    const queueCompactionBytesMax = headroomBytesMax(this.#tuning, 'inbox')
+    return { freeBytes, diskBytes, compactionBytes, queueCompactionBytesMax, logBytes, ...this.commit.counts, pressure }
   }
 
   reclaim(): void {
     this.#reclaimer.hurry()
+  }
+
+  reportLiveBytes(family: Family, bytes: number): void {
+    this.#reclaimer.onLiveBytes(family, bytes)
   }
 
   rewriteOnlyIf(isRequired: () => boolean): void {
@@ -592,10 +590,11 @@ async function storedFamilies(directory: string): Promise<DatabaseFiles['familie
 function watchFiles(
   path: string,
   { manifest, marker }: Pick<Parts, 'manifest' | 'marker'>,
+  tuning: TuningOptions,
   clock: Clock,
 ): DiskMonitor<DatabaseFiles> {
   const read = async () => {
-    const files = await readDatabaseFiles(join(path, 'rocksdb'), manifest)
+    const files = await readDatabaseFiles(join(path, 'rocksdb'), manifest, tuning)
     void marker.update(manifest)
     return files
   }

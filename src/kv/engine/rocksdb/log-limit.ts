@@ -9,6 +9,7 @@ interface Holder {
   readonly index: number
   /** Writes of this size make RocksDB flush everything that was written before them. */
   readonly flushBytes: number
+  readonly logBytesMax: number
   /** The family has nothing unflushed before this position. It is infinite until the first write. */
   from: number
   /** The position from which `bytes` counts the family's writes. */
@@ -21,19 +22,18 @@ interface Holder {
  * every family has flushed what it wrote there, and forces those flushes at four times the size of all memtables. That
  * includes the large ones of a bulk family, even on a node that never uses it.
  *
- * A bulk family is left to RocksDB's limit, because its ballast would be a third of the log.
+ * The streams' family is left to RocksDB's limit, because its writes are large and flush it often.
  */
 export class LogLimit {
-  readonly #bytesMax: number
   readonly #holders: Holder[]
   #position = 0
 
   constructor(tuning: TuningOptions) {
-    this.#bytesMax = logBytesMax(tuning)
     this.#holders = COLUMN_NAMES.filter((name) => !isBulk(name)).map((name) => ({
       name,
       index: (FAMILIES as readonly string[]).indexOf(name),
       flushBytes: ballastBytes(tuning, name),
+      logBytesMax: logBytesMax(tuning, name),
       from: Number.POSITIVE_INFINITY,
       mark: 0,
       bytes: 0,
@@ -50,7 +50,7 @@ export class LogLimit {
       if (bytes > 0 && holder.from > start) holder.from = holder.mark = start
       holder.bytes += bytes
       if (holder.bytes >= holder.flushBytes) this.#flushed(holder, holder.mark)
-      if (this.#position - holder.from < this.#bytesMax) continue
+      if (this.#position - holder.from < holder.logBytesMax) continue
       due |= 1 << COLUMN_NAMES.indexOf(holder.name)
       // The end of the ballast stays in a memtable, so the family goes on holding the log.
       this.#flushed(holder, this.#position)

@@ -14,7 +14,7 @@ import { diskSpace } from '../disk/disk-space.ts'
 import { SHARED_END, SHARED_PREFIX } from '../disk/value-dedup.ts'
 import type { Span } from '../engine.ts'
 import { withIterator } from './database.ts'
-import { readDatabaseFiles } from './files.ts'
+import { type DatabaseFiles, readDatabaseFiles } from './files.ts'
 import { INTERNAL_FAMILY, PENDING_KEY } from './layout.ts'
 import { Manifest } from './manifest.ts'
 import { findOverlaps } from './overlaps.ts'
@@ -25,6 +25,7 @@ import {
   COLUMN_NAMES,
   type ColumnName,
   garbageBytesMin,
+  headroomBytesMax,
   isRewrittenToErase,
   isUniversal,
   reclaimBytesMin,
@@ -63,7 +64,8 @@ const ALL_KEYS: Span = { start: new Uint8Array(0), end: Buffer.alloc(64, 0xff) }
 
 type Job = 'flushes' | 'compactions'
 
-const { handle, directory, tuning, family, spans, urgent, slowScan, unused, stop } = workerData as PassRequest
+const { handle, directory, tuning, family, spans, urgent, slowScan, hasShrunk, unused, stop, stopScan } =
+  workerData as PassRequest
 const database = binding.db_init(handle)
 const columns = binding.db_open(database, {}, () => {}) as Columns
 const manifest = new Manifest(directory)
@@ -76,15 +78,20 @@ async function pause(ms: number): Promise<void> {
   if (Atomics.load(stop, 0) !== 0) process.exit()
 }
 
+function readFiles(): Promise<DatabaseFiles> {
+  return readDatabaseFiles(directory, manifest, tuning)
+}
+
 async function freeBytes(): Promise<number> {
   return diskSpace(await statfs(directory)).freeBytes
 }
 
-/** Returns the size of a family's keys and values, or null as soon as it exceeds `bytesMax`. */
+/** Returns the size of a family's keys and values, or null as soon as it exceeds `bytesMax` or the scan is stopped. */
 async function measure(name: ColumnName, bytesMax: number): Promise<number | null> {
   const options = { column: columns[name]!, fillCache: false, highWaterMarkBytes: READ_BYTES }
   let bytes = 0
   for (let from: Uint8Array | null = new Uint8Array(0); from !== null && bytes <= bytesMax; await pause(0)) {
+    if (Atomics.load(stopScan, 0) !== 0) return null
     from = withIterator({ binding, database }, { ...options, gte: from }, (iterator): Uint8Array | null => {
       for (const end = bytes + SLICE_BYTES; ;) {
         const { rows, finished } = binding.iterator_nextv_sync(iterator, READ_ROWS)
@@ -135,7 +142,7 @@ async function flushAll(): Promise<boolean> {
 }
 
 async function trimLog(): Promise<void> {
-  if ((await readDatabaseFiles(directory, manifest)).logBytes >= gainMin) await flushAll()
+  if ((await readFiles()).logBytes >= gainMin) await flushAll()
 }
 
 async function logNumbers(): Promise<number[]> {
@@ -174,6 +181,12 @@ async function settledOverlaps(name: ColumnName, spans: readonly Span[], sequenc
   return anchors
 }
 
+/** Keeps the tombstones behind `anchors` from slowing the reads of a stream or queue. */
+function cover(name: ColumnName, anchors: readonly Uint8Array[]): void {
+  const isLeveledLog = isBulk(name) || (name === 'inbox' && !isUniversal(tuning, name))
+  if (isLeveledLog && anchors.length <= COVERED_ANCHORS_MAX) padding.coverTombstones(columns[name]!, anchors)
+}
+
 /**
  * Makes RocksDB compact the files that hold old values of `spans`, and returns whether it did. It reads no data. The
  * tombstones sink through the levels once they outweigh each level's limit, and take the overlapping files with them.
@@ -185,17 +198,17 @@ async function compactSpans(name: ColumnName, spans: readonly Span[], sequence: 
   for (let round = 0; round < ROUNDS_MAX; round++) {
     const anchors = await settledOverlaps(name, spans, sequence)
     if (anchors.length === 0) {
-      if (isBulk(name) && padded.length <= COVERED_ANCHORS_MAX) padding.coverTombstones(column, padded)
+      cover(name, padded)
       return true
     }
     if ((await freeBytes()) < 4 * ballastBytes(tuning, name)) await trimLog()
-    // A full disk stops RocksDB, and a universal compaction copies the whole family.
-    const copiedBytes = isUniversal(name) ? (manifest.families()?.[name]?.bytes ?? 0) : 0
+    // A full disk stops RocksDB.
+    const copiedBytes = Math.min(manifest.families()?.[name]?.bytes ?? 0, headroomBytesMax(tuning, name))
     const spareBytes = (await freeBytes()) - copiedBytes - 2 * ballastBytes(tuning, name)
     if (spareBytes <= 0) return false
     const wanted = fitting * Math.min(ERASE_TOMBSTONES.first * 2 ** round, ERASE_TOMBSTONES.most)
     const count = Math.ceil(Math.min(wanted, spareBytes / (2 * TOMBSTONE_BYTES)))
-    await padding.addTombstones(column, count, isUniversal(name) ? null : anchors)
+    await padding.addTombstones(column, count, isUniversal(tuning, name) ? null : anchors)
     if (!(await flush(name))) return false
     padded = anchors
   }
@@ -215,7 +228,7 @@ async function erase(): Promise<PassResult> {
   const left: ColumnName[] = []
   for (const [name, each] of targets) if (!(await compactSpans(name, each, sequence))) left.push(name)
   // The padding has filled the log again.
-  if ((await readDatabaseFiles(directory, manifest)).logBytes >= 2 * gainMin) await flushAll()
+  if ((await readFiles()).logBytes >= 2 * gainMin) await flushAll()
   if (left.length > 0) throw await failure(`compact the files of ${left.join(' and ')}`)
   return { scanMs: 0, outcome: 'compacted' }
 }
@@ -232,21 +245,25 @@ async function failure(action: string): Promise<Error> {
  */
 async function compact(name: ColumnName, bytesMax: number): Promise<boolean> {
   const original = new Set(manifest.filesOf(name).keys())
+  let anchors: Uint8Array[] | null = null
   for (let round = 0; round < ROUNDS_MAX; round++) {
     if (!(await finished('flushes', 'compactions'))) return true
-    const { families } = await readDatabaseFiles(directory, manifest)
+    const { families } = await readFiles()
     const left = [...manifest.filesOf(name)].filter(([number]) => original.has(number))
-    if (left.length === 0 || families[name]!.bytes <= bytesMax) return true
+    if (left.length === 0 || families[name]!.bytes <= bytesMax) {
+      cover(name, anchors ?? [])
+      return true
+    }
     if ((await freeBytes()) < 2 * gainMin) await trimLog()
     // Universal compaction merges whole sorted runs. Leveled compaction rewrites only the files that are overlapped.
-    const anchors = isUniversal(name) ? null : left.map(([, { firstKey }]) => firstKey)
+    anchors = isUniversal(tuning, name) ? null : left.map(([, { firstKey }]) => firstKey)
     const anchorBytes = anchors === null ? 0 : anchors.reduce((sum, key) => sum + key.length, 0) / anchors.length
     const fitting = Math.ceil(ballastBytes(tuning, name) / (TOMBSTONE_BYTES + anchorBytes))
     const spareBytes = (await freeBytes()) - 3 * ballastBytes(tuning, name)
     if (spareBytes < 0) return false
     const { bytes } = families[name]!
     const wanted = FIRST_TOMBSTONES * 2 ** round
-    if (isUniversal(name) && spareBytes >= LASTING.spareFamilies * bytes) {
+    if (isUniversal(tuning, name) && spareBytes >= LASTING.spareFamilies * bytes) {
       const countMax = Math.max(fitting, Math.ceil((bytes * LASTING.share) / TOMBSTONE_BYTES))
       await padding.addLastingTombstones(columns[name]!, Math.min(wanted, countMax), round * LASTING.tailBytesPerRound)
     } else await padding.addTombstones(columns[name]!, Math.min(wanted, fitting), anchors)
@@ -271,21 +288,31 @@ function isSlow(name: ColumnName, { start, end, rows, msMax }: SlowScan): boolea
 
 /** Compacts a family in which deleted keys slow a scan. A cold disk slows only the first of two reads. */
 async function speedUp(name: ColumnName, scan: SlowScan, fileBytes: number): Promise<PassResult | null> {
-  if ((await freeBytes()) < fileBytes + gainMin || !isSlow(name, scan) || !isSlow(name, scan)) return null
+  if (
+    (await freeBytes()) < Math.min(fileBytes, headroomBytesMax(tuning, name)) + gainMin ||
+    !isSlow(name, scan) ||
+    !isSlow(name, scan)
+  )
+    return null
   const compacted = await compact(name, 0)
   await trimLog()
   return { scanMs: 0, outcome: compacted ? 'compacted' : 'failed' }
 }
 
 async function reclaim(name: ColumnName): Promise<PassResult> {
-  const fileBytes = (await readDatabaseFiles(directory, manifest)).families[name]?.bytes ?? 0
+  // Once tombstones are in a file, leveled compaction moves them down by the weight of what they delete.
+  if (hasShrunk && !isUniversal(tuning, name) && (await flush(name))) {
+    await finished('flushes', 'compactions')
+    await trimLog()
+  }
+  const fileBytes = (await readFiles()).families[name]?.bytes ?? 0
   const spedUp = slowScan && (await speedUp(name, slowScan, fileBytes))
   if (spedUp) return spedUp
   const liveMax = Math.min(
     fileBytes * LIVE_SHARE_MAX[urgent ? 'urgent' : 'roomy'],
-    fileBytes - garbageBytesMin(tuning, urgent),
+    fileBytes - garbageBytesMin(tuning, urgent, name),
     // A universal compaction copies all live data before it deletes a file.
-    isUniversal(name) ? (await freeBytes()) - gainMin / 2 : Number.POSITIVE_INFINITY,
+    isUniversal(tuning, name) ? (await freeBytes()) - gainMin / 2 : Number.POSITIVE_INFINITY,
   )
   const startedMs = performance.now()
   const liveBytes = await measure(name, liveMax)

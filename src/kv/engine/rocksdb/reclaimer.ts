@@ -15,21 +15,28 @@ export interface SlowScan extends Bounds {
   msMax: number
 }
 
+export interface PassWork {
+  /** The family to measure and, if enough of it is garbage, to compact. */
+  family: ColumnName | null
+  /** If this scan of the family is still slow, the family is compacted however little of it is garbage. */
+  slowScan?: SlowScan | undefined
+  /** True if much of the family has been deleted. The tombstones may all be in its memtable. */
+  hasShrunk?: boolean
+  /** The spans whose old values must leave the disk. A pass has either these or a family. */
+  spans: readonly FamilySpan[]
+  /** True if the disk is nearly full. The pass then first trims the write-ahead log. */
+  urgent: boolean
+  /** The scan of the family ends without a result when this is set to 1. */
+  stopScan: Int32Array
+}
+
 /** The `workerData` of `reclaim-worker.ts`. */
-export interface PassRequest {
+export interface PassRequest extends PassWork {
   /** The families that have never been written. They keep no log, so they need no flush. */
   unused: readonly ColumnName[]
   handle: bigint
   directory: string
   tuning: TuningOptions
-  /** The family to measure and, if enough of it is garbage, to compact. */
-  family: ColumnName | null
-  /** If this scan of the family is still slow, the family is compacted however little of it is garbage. */
-  slowScan?: SlowScan | undefined
-  /** The spans whose old values must leave the disk. A pass has either these or a family. */
-  spans: readonly FamilySpan[]
-  /** True if the disk is nearly full. The pass then first trims the write-ahead log. */
-  urgent: boolean
   /** The pass ends early when this is set to 1. */
   stop: Int32Array
 }
@@ -47,12 +54,7 @@ export interface ReclaimerOptions {
   shared: { readonly bytes: number; readonly running: boolean; collect(): void }
   erasures: Pick<Erasures, 'release' | 'isDue' | 'run'>
   /** Resolves to null if the pass had neither a family nor spans, was stopped or threw. Never rejects. */
-  runPass(
-    family: ColumnName | null,
-    urgent: boolean,
-    spans: readonly FamilySpan[],
-    slowScan?: SlowScan,
-  ): Promise<PassResult | null>
+  runPass(work: PassWork): Promise<PassResult | null>
 }
 
 const TICK_MS = 1_000
@@ -71,6 +73,8 @@ const FAILURE_COST_MS = 5_000
 const ERASE_REST_MS = 15_000
 /** A call of `hurry` lasts this long. The store repeats it while the disk is nearly full. */
 const URGENT_MS = 2_000
+/** A family is checked without the rest after its last scan once this fraction of its messages' bytes is deleted. */
+const SHRUNK_SHARE = 1 / 8
 
 /** A column family, or the shared values. */
 interface Subject {
@@ -83,13 +87,19 @@ interface Subject {
   padded: boolean
   /** The last scan that has timed out since its last check began. */
   slowScan?: SlowScan | undefined
+  /** The reported size of its messages, and the highest since the last check for which it had shrunk. */
+  liveBytes: number
+  peakBytes: number
+  /** True while that size falls quickly, as during a drain. */
+  isShrinking: boolean
 }
 
 /**
  * Decides when to return the space of deleted data to the disk. RocksDB flushes, compacts and trims its log only as new
  * writes fill its memtables. Deletions are too small to do that, so an idle or full node would keep the space.
  *
- * The garbage of a bulk family is known from {@link Erasures}. That of the others is found by a scan.
+ * The garbage of a bulk family is known from {@link Erasures}. That of the others is found by a scan. A scan of
+ * gigabytes is followed by a long rest, which ends when the family's messages are reported to have shrunk.
  *
  * One pass runs at a time. Nothing runs before the first write, so commands that only read a database leave it unchanged.
  */
@@ -102,6 +112,7 @@ export class Reclaimer {
   #logDueMs = Number.NEGATIVE_INFINITY
   #eraseDueMs = Number.NEGATIVE_INFINITY
   #pass: Promise<void> | null = null
+  readonly #stopScan = new Int32Array(new SharedArrayBuffer(4))
   readonly #ticks: BackgroundTask
 
   constructor(options: ReclaimerOptions) {
@@ -118,6 +129,13 @@ export class Reclaimer {
   onSlowScan(family: ColumnName, scan: SlowScan): void {
     this.#families.get(family)!.slowScan = scan
     this.#ticks.wake(TICK_MS)
+  }
+
+  onLiveBytes(family: ColumnName, bytes: number): void {
+    const subject = this.#families.get(family)!
+    subject.isShrinking = subject.liveBytes - bytes >= garbageBytesMin(this.#options.tuning, false)
+    subject.liveBytes = bytes
+    subject.peakBytes = Math.max(subject.peakBytes, bytes)
   }
 
   /** Reports that the disk is nearly full. */
@@ -141,28 +159,41 @@ export class Reclaimer {
     this.#collectShared(nowMs, urgent)
     const { erasures, tuning } = this.#options
     void erasures.release()
+    const shrunk = COLUMN_NAMES.find((name) => this.#hasShrunk(name, nowMs, urgent))
+    Atomics.store(this.#stopScan, 0, this.#pass !== null && shrunk !== undefined ? 1 : 0)
     if (this.#pass !== null) return
     if (nowMs >= this.#eraseDueMs && erasures.isDue(garbageBytesMin(tuning, urgent), urgent)) {
       this.#pass = this.#erase(urgent)
       return
     }
-    const due = [...this.#families].filter(([name, subject]) => !isBulk(name) && this.#isDue(subject, nowMs, urgent))
-    const [family = null] = due.sort(([, a], [, b]) => a.checkedMs - b.checkedMs)[0] ?? []
+    const due = [...this.#families].filter(
+      ([name, subject]) => !isBulk(name) && this.#isDue(subject, nowMs, urgent, name),
+    )
+    const family = shrunk ?? due.sort(([, a], [, b]) => a.checkedMs - b.checkedMs)[0]?.[0] ?? null
     const isLogDue = urgent && logBytes >= reclaimBytesMin(tuning) && nowMs >= this.#logDueMs
     if (family === null && !isLogDue) return
-    this.#pass = this.#runPass(family, urgent).then(() => {
+    this.#pass = this.#runPass(family, urgent, shrunk !== undefined).then(() => {
       this.#pass = null
       this.#logDueMs = this.#options.clock.monotonic() + PACES.urgent.msMin
     })
+  }
+
+  /** On a roomy disk, a pass waits for the end of a drain, which it would slow. */
+  #hasShrunk(family: ColumnName, nowMs: number, urgent: boolean): boolean {
+    const { bytes, liveBytes, peakBytes, isShrinking, padded, checkedMs } = this.#families.get(family)!
+    if (peakBytes - liveBytes <= SHRUNK_SHARE * peakBytes || (isShrinking && !urgent)) return false
+    if (padded && nowMs - checkedMs < PACES[urgent ? 'urgent' : 'roomy'].paddedMsMin) return false
+    return Math.min(bytes, peakBytes - liveBytes) >= garbageBytesMin(this.#options.tuning, urgent, family)
   }
 
   #isDue(
     { bytes, resizedMs, dirty, checkedMs, costMs, padded, slowScan }: Subject,
     nowMs: number,
     urgent: boolean,
+    family?: ColumnName,
   ): boolean {
     if (slowScan !== undefined && nowMs - checkedMs >= PACES.roomy.paddedMsMin) return true
-    if (bytes < garbageBytesMin(this.#options.tuning, urgent)) return false
+    if (bytes < garbageBytesMin(this.#options.tuning, urgent, family)) return false
     if (!dirty && !(urgent && nowMs - checkedMs >= RECHECK_MS)) return false
     const pace = PACES[urgent ? 'urgent' : 'roomy']
     if (nowMs - checkedMs < restMs(pace, costMs, padded ? pace.paddedMsMin : pace.msMin)) return false
@@ -171,22 +202,32 @@ export class Reclaimer {
 
   async #erase(urgent: boolean): Promise<void> {
     const { erasures, runPass, clock } = this.#options
-    await erasures.run(async (spans) => (await runPass(null, urgent, spans))?.outcome === 'compacted')
+    const work = { family: null, urgent, stopScan: this.#stopScan }
+    await erasures.run(async (spans) => (await runPass({ ...work, spans }))?.outcome === 'compacted')
     this.#eraseDueMs = clock.monotonic() + ERASE_REST_MS
     this.#pass = null
   }
 
-  async #runPass(family: ColumnName | null, urgent: boolean): Promise<void> {
+  async #runPass(family: ColumnName | null, urgent: boolean, hasShrunk: boolean): Promise<void> {
     const subject = family === null ? newSubject() : this.#families.get(family)!
     const { slowScan } = subject
     subject.dirty = false
     subject.slowScan = undefined
-    const result = await this.#options.runPass(family, urgent, [], slowScan)
+    if (hasShrunk) subject.peakBytes = subject.liveBytes
+    const result = await this.#options.runPass({
+      family,
+      urgent,
+      spans: [],
+      slowScan,
+      hasShrunk,
+      stopScan: this.#stopScan,
+    })
     subject.checkedMs = this.#options.clock.monotonic()
     subject.costMs = result === null || result.outcome === 'failed' ? FAILURE_COST_MS : result.scanMs
     subject.padded = result?.outcome !== 'unneeded'
     // A compaction may have missed the latest deletions, and one that failed may succeed when more space is free.
-    if (subject.padded) subject.dirty = true
+    // A scan that was stopped has no result.
+    if (subject.padded || Atomics.load(this.#stopScan, 0) !== 0) subject.dirty = true
   }
 
   #collectShared(nowMs: number, urgent: boolean): void {
@@ -221,7 +262,17 @@ export function runPassOnThread(request: PassRequest): Promise<PassResult | null
 
 /** A subject starts dirty, because the database may hold garbage from before it was opened. */
 function newSubject(): Subject {
-  return { bytes: 0, resizedMs: 0, dirty: true, checkedMs: -Number.MAX_VALUE, costMs: 0, padded: false }
+  return {
+    bytes: 0,
+    resizedMs: 0,
+    dirty: true,
+    checkedMs: -Number.MAX_VALUE,
+    costMs: 0,
+    padded: false,
+    liveBytes: 0,
+    peakBytes: 0,
+    isShrinking: false,
+  }
 }
 
 function resize(subject: Subject, bytes: number, nowMs: number): void {

@@ -32,6 +32,8 @@ export interface TuningOptions {
   diskBytes?: number
   /** The memory that the whole process may use. The default is no limit. */
   processBytesMax?: number
+  /** Whether `inbox` has the shape of a bulk family. The engine decides with {@link needsBulkQueues} when it opens. */
+  hasBulkQueues?: boolean
 }
 
 export type ColumnName = Family | typeof INTERNAL_FAMILY
@@ -54,6 +56,12 @@ const BALLAST_MARGIN = 1.2
 const MEMTABLES_PER_BUDGET = 4
 /** The size of a memtable, and of an SST file, in a family that has RocksDB's own defaults. It has two memtables. */
 const BULK_MEMTABLE_BYTES = 64 * MEBIBYTE
+/** RocksDB limits one leveled compaction to 25 files. That also covers a full level 0 with the level below it. */
+const BULK_COMPACTION_BYTES_MAX = 25 * BULK_MEMTABLE_BYTES
+/** On a smaller disk, that headroom and the longer write-ahead log would take as much as a copy of all queues. */
+const BULK_QUEUES_FROM_DISK_BYTES = 8 * 1024 * MEBIBYTE
+/** Every node with persistent sessions fills the memtables of `inbox`, so large ones need a process with this much memory. */
+const BULK_QUEUES_FROM_BYTES = 2 * 1024 * MEBIBYTE
 /** A `memtableBytes` below this is meant for a disk too small for such memtables, so bulk families get their share. */
 const BULK_FROM_BYTES = 32 * MEBIBYTE
 /** A smaller disk's reserve cannot hold the flush of such a memtable, with its ballast and its preallocated log. */
@@ -68,8 +76,8 @@ const BULK_COMPRESSED_FROM_BYTES = 3 * 1024 * MEBIBYTE
  * takes up to 170 MiB of memory during a compaction, because RocksDB buffers each file to train its dictionary.
  */
 const COMPRESSED_FROM_BYTES = 256 * MEBIBYTE
-/** The write-ahead log is trimmed when it has this many times the size of the memtables, which is RocksDB's own rule. */
-const LOG_PER_MEMTABLES = 4
+/** The write-ahead log is trimmed when it has this many times the size of the ballast that trims it. */
+const LOG_PER_BALLAST = 6
 /** The binding reads a cache's size as 32 bits. A larger number wraps around, and 0 turns the cache off. */
 const CACHE_BYTES_MAX = 2 ** 32 - 1
 
@@ -94,10 +102,10 @@ const SHARES: Record<Exclude<ColumnName, LazyKeySpaceName>, { memtable: number; 
 /**
  * The column families that use RocksDB's universal compaction instead of leveled compaction.
  *
- * `inbox`: writes are spread over all keys, so every flush overlaps all existing files, and leveled compaction stalls
- * while it merges gigabytes. Universal compaction does not stall and reclaims drained queues just as fast, but may
- * temporarily need twice the family's space. The Node.js binding fixes the number of sorted runs at four, so write
- * amplification depends only on the flush size: see docs/operations/deployment.md.
+ * `inbox`, unless it has the shape of a bulk family: writes are spread over all keys, so every flush overlaps all existing
+ * files, and leveled compaction with small memtables stalls while it merges gigabytes. Universal compaction does not, but
+ * may temporarily need twice the family's space. The Node.js binding fixes the number of sorted runs at four, so write
+ * amplification grows with the number of flushes that the family holds.
  *
  * `raft`: each range keeps about 16 MiB of log. Leveled compaction compressed entries just before they were deleted,
  * which cost a seventh of the CPU of three stores (benchmark: `ranges throughput`).
@@ -116,13 +124,38 @@ const COMPRESSED_WHEN_LARGE: ReadonlySet<string> = new Set<Family>(['retain', 'd
 const PERMANENT_COLUMNS = Object.keys(SHARES) as readonly ColumnName[]
 export const COLUMN_NAMES = [...PERMANENT_COLUMNS, ...LAZY_KEY_SPACE_NAMES]
 
-/** Whether erasing a span rewrites all data of its family. The Raft logs do not count, because they are small. */
+/** Whether erasing a span may rewrite all data of its family. The Raft logs do not count, because they are small. */
 export function isRewrittenToErase(family: Family): boolean {
-  return family !== 'raft' && isUniversal(family)
+  return family !== 'raft' && isUniversal({}, family)
 }
 
-export function isUniversal(name: string): boolean {
+export function isUniversal(options: TuningOptions, name: string): boolean {
+  if (hasBulkShape(options, name)) return false
   return isLazyKeySpace(name) ? shareOf(name).compaction === 'universal' : UNIVERSAL.has(name)
+}
+
+/**
+ * Whether `inbox` should get RocksDB's defaults, as a bulk family does: leveled compaction with large memtables and files.
+ * A backlog is then written once for each level, and no compaction copies all of it (benchmark: `queues`). A
+ * `memtableBytes` that gives universal compaction even larger flushes keeps that, because it writes less.
+ *
+ * Queues that have outgrown the free space keep this shape in any case, because a universal compaction would not fit.
+ */
+export function needsBulkQueues(options: TuningOptions, space: { inboxBytes: number; freeBytes: number }): boolean {
+  const { diskBytes = 0, processBytesMax = Number.POSITIVE_INFINITY } = options
+  if (diskBytes < BULK_QUEUES_FROM_DISK_BYTES) return false
+  if (space.inboxBytes > space.freeBytes) return true
+  const hasMemory = hasBulkMemtables(options) && processBytesMax >= BULK_QUEUES_FROM_BYTES
+  return hasMemory && flushedBytes(options, 'inbox') < BULK_MEMTABLE_BYTES
+}
+
+/**
+ * Returns the most free space that must be kept for a family's compactions, however large it grows. The small leveled
+ * families and the streams compact within the reserve.
+ */
+export function headroomBytesMax(options: TuningOptions, name: string): number {
+  if (isUniversal(options, name)) return Number.POSITIVE_INFINITY
+  return name === 'inbox' ? BULK_COMPACTION_BYTES_MAX : 0
 }
 
 /**
@@ -153,17 +186,20 @@ export function openOptions(options: TuningOptions, stored: Record<string, { byt
  * yet in SST files.
  */
 export function flushedBytes(options: TuningOptions, family: ColumnName): number {
-  if (isBulk(family) && hasBulkMemtables(options)) return BULK_MEMTABLE_BYTES
+  if (hasBulkShape(options, family)) return BULK_MEMTABLE_BYTES
   return Math.floor((partOf(options, family) * MEMTABLES_FLUSHED) / MEMTABLES)
 }
 
 /**
- * Returns how much of the write-ahead log a family may hold before the engine flushes it, 208 MiB by default. The binding
- * cannot set RocksDB's own limit, which is 737 MiB by default. Without bulk memtables that limit is low enough.
+ * Returns how much of the write-ahead log a family may hold before the engine flushes it. That is 125 MiB by default. With
+ * bulk queues it is 461 MiB for `inbox`, which a growing backlog flushes much earlier, and 60 MiB for the others. The
+ * binding cannot set RocksDB's own limit, which is 737 MiB or more. Without bulk memtables that limit is low enough.
  */
-export function logBytesMax(options: TuningOptions): number {
-  const { memtableBytes = MEMTABLE_BYTES } = options
-  return hasBulkMemtables(options) ? LOG_PER_MEMTABLES * memtableBytes : Number.POSITIVE_INFINITY
+export function logBytesMax(options: TuningOptions, family: ColumnName): number {
+  if (!hasBulkMemtables(options)) return Number.POSITIVE_INFINITY
+  const isLarge = hasBulkShape(options, family)
+  const flushedTogether = PERMANENT_COLUMNS.filter((name) => hasBulkShape(options, name) === isLarge)
+  return LOG_PER_BALLAST * totalBallastBytes(options, flushedTogether)
 }
 
 /** Returns how many bytes of writes are certain to make RocksDB flush all that a family has in memory. */
@@ -171,14 +207,26 @@ export function ballastBytes(options: TuningOptions, family: ColumnName): number
   return Math.ceil(Math.max(flushedBytes(options, family), MEMTABLES_FLUSHED * MEMTABLE_BYTES_MIN) * BALLAST_MARGIN)
 }
 
-/** Returns the least space that is worth reclaiming: twice the ballast that flushes all families, 42 MiB by default. */
+/**
+ * Returns the least space that is worth reclaiming: twice the ballast that flushes all families. That is 42 MiB by
+ * default, and 174 MiB with bulk queues.
+ */
 export function reclaimBytesMin(options: TuningOptions): number {
-  return 2 * PERMANENT_COLUMNS.reduce((sum, family) => sum + ballastBytes(options, family), 0)
+  return 2 * totalBallastBytes(options, PERMANENT_COLUMNS)
 }
 
 /** Returns the least garbage for which a family is compacted. A nearly full disk makes less worthwhile. */
-export function garbageBytesMin(options: TuningOptions, urgent: boolean): number {
-  return reclaimBytesMin(options) / (urgent ? 2 : 1)
+export function garbageBytesMin(options: TuningOptions, urgent: boolean, family?: ColumnName): number {
+  // Only a compaction of the queues repeats their ballast.
+  return reclaimBytesMin(family === 'inbox' ? options : { ...options, hasBulkQueues: false }) / (urgent ? 2 : 1)
+}
+
+function totalBallastBytes(options: TuningOptions, families: readonly ColumnName[]): number {
+  return families.reduce((sum, family) => sum + ballastBytes(options, family), 0)
+}
+
+function hasBulkShape(options: TuningOptions, name: string): boolean {
+  return name === 'inbox' ? options.hasBulkQueues === true : isBulk(name) && hasBulkMemtables(options)
 }
 
 function shareOf(family: ColumnName): { memtable: number; cache: number } & Partial<KeySpaceDeclaration['rocksdb']> {
@@ -202,11 +250,12 @@ function shapeOf(
   family: ColumnName,
   storedBytes: number,
 ): Pick<ColumnOptions, 'compaction' | 'memtableMemoryBudget' | 'compression'> {
-  if (isBulk(family) && hasBulkMemtables(options)) {
-    return { compression: (options.processBytesMax ?? Number.POSITIVE_INFINITY) >= BULK_COMPRESSED_FROM_BYTES }
+  if (hasBulkShape(options, family)) {
+    const { processBytesMax = Number.POSITIVE_INFINITY } = options
+    return { compression: isBulk(family) && processBytesMax >= BULK_COMPRESSED_FROM_BYTES }
   }
   return {
-    compaction: isUniversal(family) ? 'universal' : 'level',
+    compaction: isUniversal(options, family) ? 'universal' : 'level',
     memtableMemoryBudget: Math.floor((partOf(options, family) * MEMTABLES_PER_BUDGET) / MEMTABLES),
     compression: COMPRESSED_WHEN_LARGE.has(family) && storedBytes >= COMPRESSED_FROM_BYTES,
   }

@@ -13,7 +13,7 @@ function after(
 ): SpaceForecast {
   const forecast = new SpaceForecast()
   for (let second = 0; second <= seconds; second += SAMPLE_MS / 1_000)
-    forecast.add({ copied: 0, streams: 0, ...dataAt(second) }, replicasAt(second), second * 1_000)
+    forecast.add({ queues: 0, retained: 0, streams: 0, ...dataAt(second) }, replicasAt(second), second * 1_000)
   return forecast
 }
 
@@ -25,17 +25,23 @@ test('a stream that grows by 1 GiB a day takes 30 days for 30 GiB', () => {
 })
 
 test('a queue also uses the headroom of its compaction, unless the engine needs none', () => {
-  const forecast = after(600, (second) => ({ copied: gibPerDay(second) }))
+  const forecast = after(600, (second) => ({ queues: gibPerDay(second) }))
   expect(forecast.secondsLeft({ ...DISK, compactionBytes: 12.5 * GIB })! / DAY).toBeCloseTo(10, 0)
   expect(forecast.secondsLeft(DISK)! / DAY).toBeCloseTo(30, 0)
 })
 
+test('queues use no more headroom than the engine states, but retained messages do', () => {
+  const disk = { ...DISK, compactionBytes: 12.5 * GIB, queueCompactionBytesMax: 14.5 * GIB }
+  expect(after(600, (second) => ({ queues: gibPerDay(second) })).secondsLeft(disk)).toBe(1_600_000)
+  expect(after(600, (second) => ({ retained: gibPerDay(second) })).secondsLeft(disk)! / DAY).toBeCloseTo(10, 0)
+})
+
 test.each<[string, SpaceForecast]>([
-  ['a burst of less than a minute', after(50, (second) => ({ copied: second * 1e6 }))],
-  ['constant data', after(600, () => ({ copied: GIB }))],
-  ['shrinking data', after(600, (second) => ({ copied: GIB - second * 1_000 }))],
+  ['a burst of less than a minute', after(50, (second) => ({ queues: second * 1e6 }))],
+  ['constant data', after(600, () => ({ queues: GIB }))],
+  ['shrinking data', after(600, (second) => ({ queues: GIB - second * 1_000 }))],
   ['growth that needs more than a year', after(600, (second) => ({ streams: second }))],
-  ['growth that ended an hour ago', after(4_300, (second) => ({ copied: Math.min(second, 600) * 1e6 }))],
+  ['growth that ended an hour ago', after(4_300, (second) => ({ queues: Math.min(second, 600) * 1e6 }))],
   [
     'a replica that arrives',
     after(
@@ -48,7 +54,7 @@ test.each<[string, SpaceForecast]>([
     'the count after a start',
     after(
       600,
-      (second) => ({ copied: Math.min(second, 100) * 1e7 }),
+      (second) => ({ queues: Math.min(second, 100) * 1e7 }),
       (second) => (second < 100 ? null : 'inbox-1'),
     ),
   ],

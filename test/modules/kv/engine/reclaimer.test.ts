@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { type PassResult, Reclaimer } from '../../../../src/kv/engine/rocksdb/reclaimer.ts'
+import { type PassResult, type PassWork, Reclaimer } from '../../../../src/kv/engine/rocksdb/reclaimer.ts'
 import { World } from '../../../simulation/simulator/world.ts'
 
 const MIB = 1024 * 1024
@@ -9,9 +9,13 @@ function setUp(result: PassResult | null = { scanMs: 10, outcome: 'unneeded' }) 
   const inbox = { bytes: 100 * MIB, level0Files: 0 }
   const files = { families: { inbox }, logBytes: 0, compactionBytes: 0 }
   const passes: (string | null)[] = []
+  const works: PassWork[] = []
+  const hold = { promise: Promise.resolve() }
   const shared = { bytes: 0, running: false, collect: () => void passes.push('shared') }
-  const runPass = async (family: string | null) => {
-    passes.push(family)
+  const runPass = async (work: PassWork) => {
+    passes.push(work.family)
+    works.push(work)
+    await hold.promise
     return result
   }
   const erasures = { release: async () => {}, isDue: () => false, run: async () => {} }
@@ -22,7 +26,7 @@ function setUp(result: PassResult | null = { scanMs: 10, outcome: 'unneeded' }) 
       await world.run(1_000)
     }
   }
-  return { reclaimer, inbox, files, shared, passes, run, write: () => reclaimer.onWritten('inbox') }
+  return { reclaimer, inbox, files, shared, passes, works, hold, run, write: () => reclaimer.onWritten('inbox') }
 }
 
 test('nothing runs before the first write, and an unchanged family is checked again only on a full disk', async () => {
@@ -84,4 +88,45 @@ test('a family whose scans time out is checked once a minute, even if it is smal
     reclaimer.onSlowScan('inbox', { rows: 2, msMax: 200 })
   })
   expect(passes).toEqual(['inbox', 'inbox', 'inbox'])
+})
+
+/** Returns a reclaimer that rests for half an hour after its scan of a backlog of 8,000 MiB. */
+async function afterLongScan() {
+  const parts = setUp({ scanMs: 60_000, outcome: 'unneeded' })
+  const { reclaimer, inbox, works, run, write } = parts
+  inbox.bytes = 8_000 * MIB
+  const report = async (...mebibytes: number[]) => {
+    for (const each of mebibytes) {
+      reclaimer.onLiveBytes('inbox', each * MIB)
+      await run(10, write)
+    }
+    return works.map(({ hasShrunk }) => hasShrunk)
+  }
+  return { ...parts, report }
+}
+
+test('the rest after a long scan ends once an eighth of the messages is deleted and the drain is over', async () => {
+  const { report } = await afterLongScan()
+  expect(await report(8_000, 7_100, 7_100, 8_000)).toEqual([false])
+  expect(await report(6_000, 4_000, 2_000)).toEqual([false])
+  expect(await report(2_000)).toEqual([false, true])
+  expect(await report(2_000, 2_000, 1_900, 1_900)).toEqual([false, true])
+})
+
+test('on a full disk, a deletion stops the running scan, and the next pass does not wait for the drain', async () => {
+  const { reclaimer, works, hold, run } = await afterLongScan()
+  const scan = Promise.withResolvers<void>()
+  hold.promise = scan.promise
+  reclaimer.onLiveBytes('inbox', 8_000 * MIB)
+  await run(5, () => reclaimer.hurry())
+  expect(works.map(({ stopScan }) => stopScan[0])).toEqual([0])
+  reclaimer.onLiveBytes('inbox', 6_000 * MIB)
+  await run(2, () => reclaimer.hurry())
+  expect(works.map(({ stopScan }) => stopScan[0])).toEqual([1])
+  scan.resolve()
+  await run(2, () => reclaimer.hurry())
+  expect(works.map(({ hasShrunk, stopScan }) => [hasShrunk, stopScan[0]])).toEqual([
+    [false, 0],
+    [true, 0],
+  ])
 })

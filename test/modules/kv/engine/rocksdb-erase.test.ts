@@ -13,9 +13,13 @@ const key = (n: number) => Buffer.from(`k${String(n).padStart(7, '0')}`)
 const span = (from: number, to: number) => ({ start: key(from), end: key(to) })
 
 /** Fills several levels of the stream family. The marked values also pass through the Raft log. */
-async function setUp(marked: readonly number[], onTestFinished: (cleanUp: () => Promise<void>) => void) {
+async function setUp(
+  marked: readonly number[],
+  onTestFinished: (cleanUp: () => Promise<void>) => void,
+  hasBulkQueues = false,
+) {
   const path = mkdtempSync(join(MEMORY, 'flockmq-engine-'))
-  const open = () => RocksEngine.open({ path, tuning: SMALL })
+  const open = () => RocksEngine.open({ path, tuning: { ...SMALL, hasBulkQueues } })
   let engine = await open()
   onTestFinished(async () => {
     await engine.close()
@@ -39,6 +43,7 @@ async function setUp(marked: readonly number[], onTestFinished: (cleanUp: () => 
     path,
     write,
     get: (family: Family, n: number) => engine.get(family, key(n)),
+    sharedBytes: () => engine.shared().bytes,
     restart,
     found: () => marked.filter((n) => filesWith(path, values[n]!.subarray(4_000, 4_032)).length > 0),
     changed: () => [...values.keys()].filter((n) => !values[n]!.equals(engine.get('stream', key(n)) ?? key(0))),
@@ -80,31 +85,36 @@ describe.concurrent('erasing', () => {
     expect(changed()).toEqual([100, ...Array.from({ length: 30 }, (_, i) => 500 + i)])
   })
 
-  test('queued messages, also those that were shared or deleted earlier', { tags: 'long', timeout: 600_000 }, async ({
-    expect,
-    onTestFinished,
-  }) => {
-    const { path, write, get, restart } = await setUp([], onTestFinished)
-    const [queued, delivered, shared, kept] = [randomBytes(512), randomBytes(512), randomBytes(512), randomBytes(512)]
-    const put = (from: number, count: number, value: () => Buffer) =>
-      write(
-        'inbox',
-        ...Array.from({ length: count }, (_, i): Write => ({ type: 'put', key: key(from + i), value: value() })),
-      )
-    await put(0, 1, () => queued)
-    await put(1, 1, () => delivered)
-    await put(10, 10, () => shared)
-    await put(20, 10, () => kept)
-    for (let from = 1_000; from < 200_000; from += 1_000) await put(from, 1_000, () => randomBytes(300))
-    await write('inbox', { type: 'delete', key: key(1) })
-    await write('inbox', { type: 'deleteRange', ...span(0, 20), erases: span(0, 20) })
-    await restart()
-    const found = () =>
-      [queued, delivered, shared].filter((value) => filesWith(path, value.subarray(240, 272)).length > 0)
-    expect(found()).toHaveLength(3)
-    await until(() => expect(found()).toEqual([]))
-    expect(kept.equals(get('inbox', 29)!)).toBe(true)
-  })
+  test.for([false, true])(
+    'queued messages, also those that were shared or deleted earlier (bulk queues: %s)',
+    { tags: 'long', timeout: 600_000 },
+    async (isBulk, { expect, onTestFinished }) => {
+      const { path, write, get, restart, sharedBytes } = await setUp([], onTestFinished, isBulk)
+      const [queued, delivered, shared, kept] = [randomBytes(512), randomBytes(512), randomBytes(512), randomBytes(512)]
+      const put = (from: number, count: number, value: () => Buffer) =>
+        write(
+          'inbox',
+          ...Array.from({ length: count }, (_, i): Write => ({ type: 'put', key: key(from + i), value: value() })),
+        )
+      await put(0, 1, () => queued)
+      await put(1, 1, () => delivered)
+      await put(10, 10, () => shared)
+      await put(20, 10, () => kept)
+      // Bulk queues need this much to have more than one level beneath their flushes.
+      const bytes = isBulk ? 2_500 : 300
+      for (let from = 1_000; from < 200_000; from += 1_000) await put(from, 1_000, () => randomBytes(bytes))
+      await write('inbox', { type: 'delete', key: key(1) })
+      await write('inbox', { type: 'deleteRange', ...span(0, 20), erases: span(0, 20) })
+      await restart()
+      const found = () =>
+        [queued, delivered, shared].filter((value) => filesWith(path, value.subarray(240, 272)).length > 0)
+      expect(found()).toHaveLength(3)
+      // A search blocks the event loop, on which the shared values are collected.
+      await until(() => sharedBytes() === kept.length)
+      await until(() => expect(found().length).toBe(0))
+      expect(kept.equals(get('inbox', 29)!)).toBe(true)
+    },
+  )
 
   test('an expiry that shrinks the family', async ({ expect, onTestFinished }) => {
     const { write, found, changed } = await setUp([1, 999], onTestFinished)

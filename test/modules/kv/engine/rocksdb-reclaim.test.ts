@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { describe, test } from 'vitest'
 import type { Family, Write } from '../../../../src/kv/engine/engine.ts'
 import { RocksEngine } from '../../../../src/kv/engine/rocksdb/engine.ts'
-import { reclaimBytesMin } from '../../../../src/kv/engine/rocksdb/tuning.ts'
+import { reclaimBytesMin, type TuningOptions } from '../../../../src/kv/engine/rocksdb/tuning.ts'
 import { rowsOf, ScanTimeout } from '../../../../src/kv/engine/scan.ts'
 import { until } from '../../../support/wait.ts'
 import { MEMORY, SMALL } from './disk-engine.ts'
@@ -23,8 +23,8 @@ class Database {
   readonly path = mkdtempSync(join(MEMORY, 'flockmq-engine-'))
   engine!: RocksEngine
 
-  async open(): Promise<this> {
-    this.engine = await RocksEngine.open({ path: this.path, tuning: SMALL })
+  async open(tuning: TuningOptions = SMALL): Promise<this> {
+    this.engine = await RocksEngine.open({ path: this.path, tuning })
     return this
   }
 
@@ -206,5 +206,53 @@ describe.concurrent('reclaiming', () => {
     expect(database.bytes('.log')).toBeGreaterThan(10_000_000)
     await until(() => expect(database.urgently() - database.bytes('.sst')).toBeLessThan(KEPT_BYTES))
     await until(() => expect(database.engine.stats().compactionBytes! / 1e7).toBeCloseTo(1, 1))
+  })
+})
+
+describe('bulk queues', () => {
+  const BULK = { hasBulkQueues: true }
+
+  test('open what universal compaction has stored, and the reverse', async ({ expect, onTestFinished }) => {
+    const database = new Database()
+    onTestFinished(() => database.remove())
+    for (const [round, tuning] of [SMALL, BULK, SMALL, BULK].entries()) {
+      await database.engine?.close()
+      await database.open(tuning)
+      const added = range(100 * round, 100 * (round + 1)).map((n) => put(n, randomBytes(40_000)))
+      await database.write('inbox', [...added, remove(round)], 10)
+      expect(database.keys('inbox')).toEqual(range(round + 1, 100 * (round + 1)).map((n) => key(n).toString()))
+    }
+  })
+
+  test('need a bounded headroom, and return a third that is deleted, then the rest', { tags: 'long' }, async ({
+    expect,
+    onTestFinished,
+  }) => {
+    const database = await new Database().open(BULK)
+    onTestFinished(() => database.remove())
+    const { engine } = database
+    const value = randomBytes(MIB / 16)
+    const tablesMib = () => database.bytes('.sst') / MIB
+    const report = (mebibytes: number) => engine.reportLiveBytes('inbox', mebibytes * MIB)
+    await database.write(
+      'inbox',
+      range(0, 1_800 * 16).map((n) => put(n, value)),
+      4,
+    )
+    report(1_800)
+    await until(() => expect(engine.stats().compactionBytes).toBe(1_600 * MIB))
+
+    // A scan alone would leave this, because less than half of the family is deleted.
+    await database.write('inbox', [{ type: 'deleteRange', start: key(0), end: key(600 * 16) }], 1)
+    await until(() => {
+      report(1_200)
+      expect(tablesMib()).toBeLessThan(1_300)
+    })
+    await database.write('inbox', range(600 * 16, 1_800 * 16 - 1).map(remove), 500)
+    await until(() => {
+      report(0)
+      expect(tablesMib()).toBeLessThan(reclaimBytesMin(BULK) / MIB)
+    })
+    expect(database.keys('inbox')).toEqual([key(1_800 * 16 - 1).toString()])
   })
 })

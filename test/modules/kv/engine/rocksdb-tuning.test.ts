@@ -7,7 +7,13 @@ import { STORE_OPTIONS } from '../../../../src/config/schema-store.ts'
 import { FAMILIES, type Family } from '../../../../src/kv/engine/engine.ts'
 import { RocksEngine } from '../../../../src/kv/engine/rocksdb/engine.ts'
 import { LogLimit } from '../../../../src/kv/engine/rocksdb/log-limit.ts'
-import { COLUMN_NAMES, openOptions, type TuningOptions } from '../../../../src/kv/engine/rocksdb/tuning.ts'
+import {
+  COLUMN_NAMES,
+  needsBulkQueues,
+  openOptions,
+  type TuningOptions,
+} from '../../../../src/kv/engine/rocksdb/tuning.ts'
+import { fewerInCi } from '../../../suite/long.ts'
 import { until } from '../../../support/wait.ts'
 import { newDirectory } from './disk-engine.ts'
 
@@ -57,6 +63,20 @@ describe('the options', () => {
     expect([768 * MIB, 6 * GIB].map(isCompressed)).toEqual([false, true])
   })
 
+  test.each<[string, TuningOptions, number, boolean]>([
+    ['a server', {}, 0, true],
+    ['a small disk', { diskBytes: 4 * GIB }, 0, false],
+    ['little memory', { processBytesMax: GIB }, 40 * GIB, false],
+    ['little memory, and queues that a copy would not fit beside', { processBytesMax: GIB }, 60 * GIB, true],
+    ['small memtables', { memtableBytes: 16 * MIB }, 0, false],
+    ['memtables that are larger still', { memtableBytes: GIB }, 0, false],
+  ])('the shape of the queues with %s', (_, given, inboxBytes, isBulk) => {
+    const tuning = { diskBytes: 100 * GIB, processBytesMax: 6 * GIB, ...given }
+    const hasBulkQueues = needsBulkQueues(tuning, { inboxBytes, freeBytes: tuning.diskBytes - inboxBytes })
+    const { compaction, compression } = openOptions({ ...tuning, hasBulkQueues }).columns.inbox!
+    expect([compaction, compression]).toEqual([isBulk ? undefined : 'universal', false])
+  })
+
   test('retained messages are compressed once they are large, and queues never', () => {
     const compressed = (bytes: number) => {
       const { columns } = openOptions({}, { retain: { bytes }, inbox: { bytes } })
@@ -85,24 +105,30 @@ describe('the write-ahead log of a node without streams', () => {
     expect(files('.log').reduce((sum, { blocks }) => sum + blocks * 512, 0)).toBeLessThan(8 * MIB)
   })
 
-  test('is trimmed although idle families hold it', async () => {
-    const { engine, files, put } = await open({ memtableBytes: 32 * MIB })
-    const key = Buffer.from('key')
-    for (const family of ['retain', 'meta', 'delayed'] as const) await put(family, key, key)
-    const value = Buffer.alloc(MIB / 8)
-    for (let n = 0; n < 200 * 8; n++) await put('inbox', key, value)
-    // RocksDB's own limit is 650 MiB, and the engine's 128 MiB.
-    const logMib = () => files('.log').reduce((sum, { size }) => sum + size, 0) / MIB
-    await until(async () => expect(await logMib()).toBeLessThan(128))
-    expect(Buffer.from(engine.get('retain', key)!)).toEqual(key)
-  })
+  test.each(fewerInCi([true, false]))(
+    'is trimmed although idle families hold it (bulk queues: %s)',
+    async (hasBulkQueues) => {
+      const { engine, files, put } = await open({ memtableBytes: 32 * MIB, hasBulkQueues })
+      const key = Buffer.from('key')
+      for (const family of ['retain', 'meta', 'delayed'] as const) await put(family, key, key)
+      const value = Buffer.alloc(MIB / 8)
+      for (let n = 0; n < 200 * 8; n++) await put('inbox', key, value)
+      // RocksDB's own limit is at least 650 MiB.
+      const logMib = () => files('.log').reduce((sum, { size }) => sum + size, 0) / MIB
+      await until(async () => expect(await logMib()).toBeLessThan(128))
+      expect(Buffer.from(engine.get('retain', key)!)).toEqual(key)
+    },
+  )
 
-  test('is padded only in the families that were written and do not flush by themselves', () => {
-    const limit = new LogLimit({})
+  test.each([
+    [{}, 4],
+    [{ hasBulkQueues: true }, 8],
+  ])('is padded only in the families that were written and do not flush by themselves: %o', (tuning, times) => {
+    const limit = new LogLimit(tuning)
     const write = (family: Family, used: number) =>
       limit.onWritten({ used, familyBytes: FAMILIES.map((each) => (each === family ? used : 0)) })
     const padded = [write('retain', 10), write('stream', 10), ...Array.from({ length: 500 }, () => write('inbox', MIB))]
     const names = padded.flatMap((due) => COLUMN_NAMES.filter((_, i) => due & (1 << i)))
-    expect(names.sort()).toEqual(['default', 'default', 'retain', 'retain'])
+    expect(names.sort()).toEqual(['default', 'retain'].flatMap((name) => Array(times).fill(name)))
   })
 })
