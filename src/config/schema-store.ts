@@ -27,7 +27,7 @@ export const STORE_OPTIONS = {
     max: 1024 * MIB,
     unit: 'bytes',
     sentence:
-      'Memory for memtables (RocksDB only). The write-ahead log grows to about five times this size, and by 512 MiB more with streams. Below 32MiB, streams keep far more files open. With gigabytes of queued messages, a larger value reduces disk writes. The default is lower with less than 1 GiB of memory.',
+      'Memory for memtables (RocksDB only). The write-ahead log grows to about three times this size, or up to 1.2 GiB with streams. From 32MiB to 216MiB, queues get 128 MiB of their own and up to 540 MiB of log, if the node has 3 GiB of memory and a disk of 8 GiB. A larger value reduces the disk writes of a backlog, but queues can then fill only half of the disk. Below 32MiB, streams keep far more files open. The default is lower with less than 1 GiB of memory.',
   },
   copyBytesPerSecond: {
     type: 'integer',
