@@ -28,14 +28,14 @@ users:
 # Whether clients without a user name may connect, to the tenant "default": deny or allow.
 anonymous: deny
 
-# The first rule that matches the user, tenant, client and topic decides. Without this section, every user may do everything
+# The first ACL entry that matches the user, tenant, client and topic decides. Without this section, every user may do everything
 # in its own tenant.
 #   allow | deny            publish, subscribe or both
 #   user, tenant, client    a name, or a list; * matches any characters; omit it to match all
 #   topics                  topic filters; %c = client id, %u = user, %t = tenant, %% = a percent sign
 # A subscription is allowed if one allowed filter covers all of it: "devices/+/state" lets a client subscribe to
 # "devices/7/state" and "devices/+/state", not to "devices/#". List topics that start with $ explicitly: "#" does not match
-# them. A client whose id or user name contains + # or / is granted nothing by a rule with %c or %u.
+# them. A client whose id or user name contains + # or / is granted nothing by an entry with %c or %u.
 acl:
   default: deny
   partialSubscriptions: refuse # filter: grant a partly allowed subscription, and deliver only its allowed topics

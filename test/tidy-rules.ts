@@ -57,6 +57,7 @@ const SHARED_WITH_CONSOLE = [
   'src/domain/stray-characters.ts',
   'src/events/describe.ts',
   'src/domain/rule-effects.ts',
+  'src/domain/range-contents.ts',
 ]
 /** Folders that are imported through their index.ts. Only `features/NAME/` also sees the other files of NAME. */
 const STORES = ['dist', 'inbox', 'retain', 'delayed', 'stream']

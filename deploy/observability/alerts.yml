@@ -192,7 +192,7 @@ groups:
           summary: The p99 publish acknowledgement latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}
           do: Check disk latency (flockmq_store_sync_seconds) and range load (flockmq_range_queued_commands).
       - alert: FlockmqMessagesDropped
-        # Expected drops are excluded, such as expired messages, QoS 0 messages for offline clients, and what rules discard.
+        # Expected drops are excluded, such as expired messages, QoS 0 messages for offline clients, and what message rules discard.
         expr: sum by (tenant, reason) (rate(flockmq_messages_dropped_total{reason!~"offline|expired|session-ended|not-authorized|loop|no-rule|rule-refused|rule-dropped"}[5m])) > 1
         for: 10m
         labels: { severity: warning }
@@ -332,8 +332,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The external system refuses an inbound rule of connector {{ $labels.connector }} of tenant {{ $labels.tenant }}
-          do: '`flockmq connectors show` names the filter or topic. Allow it in the external system, or remove the rule.'
+          summary: The external system refuses an inbound mapping of connector {{ $labels.connector }} of tenant {{ $labels.tenant }}
+          do: '`flockmq connectors show` names the filter or topic. Allow it in the external system, or remove the mapping.'
       - alert: FlockmqConnectorStalled
         # The connection state is ignored, because the external system can stay connected and stop acknowledging.
         expr: >-

@@ -8,12 +8,12 @@ rule_files:
 
 scrape_configs:
   - job_name: flockmq
-    # A token from `api.tokens` with the role `read`. Remove this block if the nodes have no tokens.
+    # A token from `api.tokens` with the API role `read`. Remove this block if the nodes have no tokens.
     authorization:
       credentials_file: flockmq-token
     # If the nodes have `api.tls`:
     # scheme: https
     # tls_config: { ca_file: flockmq-ca.pem }
     static_configs:
-      # `api.host` and `api.port` of every node, regardless of its roles.
+      # `api.host` and `api.port` of every node, regardless of its node roles.
       - targets: ['node-1:8091', 'node-2:8091', 'node-3:8091']

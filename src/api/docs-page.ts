@@ -43,7 +43,7 @@ export function docsPage(routes: readonly ApiRoute[], origin: string): string {
 <p>Any node serves requests for the whole cluster. This reference is also available as
 <a href="/api/docs/openapi.json">openapi.json</a> (OpenAPI 3.1).
 <p>Authenticate with <code>Authorization: Bearer TOKEN</code>. <code>api.token</code> has full access, and each entry of
-<code>api.tokens</code> has a role. Each role includes the ones before it: ${API_ROLES.join(', ')}. A token
+<code>api.tokens</code> has an API role. Each role includes the ones before it: ${API_ROLES.join(', ')}. A token
 restricted to one tenant can only access paths under <code>/api/v1/tenants/TENANT</code>.
 <nav>${[...tags, 'problems'].map((tag) => `<a href="#${html(tag)}">${html(tag)}</a>`).join('')}</nav>
 ${tags.map((tag) => section(tag, routes, origin)).join('')}
@@ -55,7 +55,7 @@ function section(tag: string, routes: readonly ApiRoute[], origin: string): stri
   const own = routes.filter((route) => route.tag === tag).map((route) => operation(route, origin))
   const probes = PROBES.map(({ url, role, summary }) => {
     return `<details><summary><b class="method">GET</b><code>${url}</code> ${summary}</summary>
-<p><small>${role === null ? 'Needs no token.' : `Needs the role ${role}.`}</small>${example({ method: 'GET', token: role !== null }, origin + url)}</details>`
+<p><small>${role === null ? 'Needs no token.' : `Needs the API role ${role}.`}</small>${example({ method: 'GET', token: role !== null }, origin + url)}</details>`
   })
   return `<h2 id="${html(tag)}">${html(tag)}</h2>${(tag === 'probes' ? probes : own).join('')}`
 }
@@ -65,7 +65,7 @@ function operation(route: ApiRoute, origin: string): string {
   const path = `/api/v1${route.path}`
   const scope = clusterWide ? ' and a cluster-wide token' : ''
   const parts = [
-    `<p><small>Needs the role ${role}${scope}.</small>`,
+    `<p><small>Needs the API role ${role}${scope}.</small>`,
     fields('Path', params),
     fields('Query', query, requiredQuery),
   ]

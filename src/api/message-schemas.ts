@@ -65,6 +65,6 @@ export function withPayload({ query, caller }: ApiRequest<unknown, { payload?: b
   if (includesRole(caller.role, PAYLOAD_ROLE)) return true
   throw new BrokerError(
     'NOT_AUTHORIZED',
-    `Cannot show payloads: this requires the role "${PAYLOAD_ROLE}", but the token has the role "${caller.role}"`,
+    `Cannot show payloads: this requires the API role "${PAYLOAD_ROLE}", but the token has the role "${caller.role}"`,
   )
 }

@@ -41,7 +41,7 @@ export const PROBES: readonly Probe[] = [
   },
 ]
 
-const DESCRIPTION = `Any node serves requests for the whole cluster. Each route requires a role, and each role includes the ones before it:
+const DESCRIPTION = `Any node serves requests for the whole cluster. Each route requires an API role, and each role includes the ones before it:
 ${API_ROLES.join(', ')}. A token restricted to one tenant can only access that tenant's paths, except those marked \`x-over-tenant\`.
 Errors are RFC 9457 problem details. Programs should check their \`code\`.`
 
@@ -104,7 +104,7 @@ const PROBLEM_SCHEMA = {
     },
     mistake: {
       type: 'object',
-      description: 'Where the mistake is, if the request had an invalid rule',
+      description: 'Where the mistake is, if the request had an invalid message rule',
       properties: {
         rule: { type: ['string', 'null'] },
         index: { type: ['integer', 'null'], description: "The rule's position in the list, from 0" },
@@ -132,7 +132,7 @@ function operationOf(route: ApiRoute): object {
     'x-role': role,
     ...(clusterWide && {
       'x-over-tenant': true,
-      description: 'Requires a cluster-wide token. A token restricted to one tenant is rejected, whatever its role.',
+      description: 'Requires a cluster-wide token. A token restricted to one tenant is rejected, whatever its API role.',
     }),
     parameters: [...inPath, ...inQuery],
     ...(body === undefined ? {} : { requestBody: bodyOf(body) }),

@@ -177,16 +177,16 @@ export class ClientAcl {
     return this.#subscribe.decide(topic)
   }
 
-  /** Names the rule by which {@link receive} denies a topic. */
+  /** Names the ACL entry by which {@link receive} denies a topic. */
   whyWithheld(topic: string): string {
     const quote = ({ filter }: AclEntry) =>
       filter.length > QUOTED_CHARS_MAX ? `${filter.slice(0, QUOTED_CHARS_MAX)}...` : filter
     const entry = this.#subscribe.find(topic)
-    if (entry !== undefined) return `${this.#names?.rules[entry.order] ?? 'an ACL rule'} denies ${quote(entry)}`
+    if (entry !== undefined) return `${this.#names?.rules[entry.order] ?? 'an ACL entry'} denies ${quote(entry)}`
     const allowed = this.#subscribe.inOrder.filter(({ allow }) => allow)
     const quoted = allowed.slice(0, QUOTED_PATTERNS_MAX).map(quote).join(', ')
     const more = allowed.length > QUOTED_PATTERNS_MAX ? ` and ${allowed.length - QUOTED_PATTERNS_MAX} more` : ''
-    return `no rule of ${this.#names?.whole ?? 'the ACL'} allows it${quoted && ` (allowed: ${quoted}${more})`}`
+    return `no ACL entry of ${this.#names?.whole ?? 'the client'} allows it${quoted && ` (allowed: ${quoted}${more})`}`
   }
 
   /**

@@ -1,7 +1,7 @@
 /** Recognizes EMQX's `acl.conf`, which FlockMQ does not read, so that its readers can name the cause. */
 
 export const EMQX_ACL =
-  'this is an EMQX acl.conf, which FlockMQ does not read; write its rules as roles (`flockmq roles set`) or as a YAML ACL file'
+  'this is an EMQX acl.conf, which FlockMQ does not read; write its entries as user roles (`flockmq roles set`) or as a YAML ACL file'
 
 /** Matches the start of a rule, which is an Erlang term such as `{allow, all}.`, or of a `%%` comment. */
 const START = /^[ \t]*(?:\{\s*(?:allow|deny)\s*,|%{2,}(?:[\s-]|$))/

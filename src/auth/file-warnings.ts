@@ -24,7 +24,7 @@ function* allWarnings(content: UsersFile | Acl | MosquittoAcl): Generator<string
     if (content.acl !== null) yield* allWarnings(content.acl)
   } else {
     for (const [index, { users, tenants, clients, topics }] of content.rules.entries()) {
-      const rule = `rule ${index + 1}:`
+      const rule = `ACL entry ${index + 1}:`
       for (const name of [users, tenants, clients].flat()) yield* strayWarnings(`${rule} name`, name)
       for (const topic of topics)
         yield* strayWarnings(`${rule} topic`, topic.fill(PLACEHOLDERS, 'allow'), findStrayInPattern)

@@ -222,7 +222,7 @@ export class GuardedAuth implements AuthPlugin, ClientAuth {
     for (const warning of permissions.warnings ?? []) {
       if (this.#loggedWarnings.size === WARNINGS_MAX || this.#loggedWarnings.has(warning)) continue
       this.#loggedWarnings.add(warning)
-      this.#logger.warn({ provider: this.name, tenant, user, warning }, 'ACL rule looks mistyped')
+      this.#logger.warn({ provider: this.name, tenant, user, warning }, 'ACL entry looks mistyped')
     }
   }
 }

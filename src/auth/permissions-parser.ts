@@ -27,7 +27,7 @@ const PATTERNS_MAX = 1_000
  */
 export function readGrant(given: unknown, subject: AclSubject): Permissions | string {
   if (given === 'all') return ALL_PERMISSIONS
-  if (typeof given !== 'object' || given === null) return 'must be a set of rules or "all"'
+  if (typeof given !== 'object' || given === null) return 'must be a set of ACL entries or "all"'
   const entries: readonly unknown[] = Array.isArray(given)
     ? given
     : Object.entries(given).map(([action, topics]) => ({ allow: action, topics }))
@@ -60,13 +60,13 @@ function permissionsOf(acl: Acl, subject: AclSubject, warnings: readonly string[
 
 /** Adds the rule's topic patterns to `seen`. */
 function readRule(entry: unknown, seen: string[]): AclRule | string {
-  if (typeof entry !== 'object' || entry === null) return 'contain a rule that is not an object'
+  if (typeof entry !== 'object' || entry === null) return 'contain an ACL entry that is not an object'
   const { allow, deny, topics, ...others } = entry as Readonly<Record<string, unknown>>
   const unknown = Object.keys(others)[0]
   if (unknown !== undefined) return `contain the unknown key ${JSON.stringify(unknown)}`
   const action = allow ?? deny
   if ((allow === undefined) === (deny === undefined) || !isAction(action)) {
-    return 'contain a rule that does not set either "allow" or "deny" to publish, subscribe or both'
+    return 'contain an ACL entry that does not set either "allow" or "deny" to publish, subscribe or both'
   }
   const texts: readonly unknown[] = Array.isArray(topics) ? topics : [topics]
   const templates: TopicTemplate[] = []

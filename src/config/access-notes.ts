@@ -39,7 +39,7 @@ export function findAccessNotes(config: Config, tokenFile: string): string[] {
   }
   if (usesAuth(config, 'builtin') && !config.roles.some(({ name }) => name === DEFAULT_ROLE)) {
     notes.push(
-      'roles: a user without a role gets the role "default", which allows nothing in a new cluster or tenant. Give users roles, or define that one',
+      'roles: a user without a role gets the user role "default", which allows nothing in a new cluster or tenant. Give users roles, or define that one',
     )
   }
   const databases = Object.entries(config.connectors).map(([name, options]) => [`connectors.${name}`, options] as const)
@@ -62,7 +62,7 @@ function loginNotes(config: Config): string[] {
     const where =
       tenantClaim === null ? 'a new cluster' : 'a new cluster, and in a tenant that an upgrade has not found'
     notes.push(
-      `plugins.authJwt: ${tokens} has the role "default", which allows nothing in ${where}. Define it with \`flockmq roles set\`${rolesClaim === null ? ', or set rolesClaim' : ''}`,
+      `plugins.authJwt: ${tokens} has the user role "default", which allows nothing in ${where}. Define it with \`flockmq roles set\`${rolesClaim === null ? ', or set rolesClaim' : ''}`,
     )
   }
   const providers = [...new Set(authProviders(config).map(({ auth }) => auth))].filter((auth) => auth !== 'none')

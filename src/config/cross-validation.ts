@@ -188,7 +188,7 @@ function checkRoles({ node, cluster }: Config): string[] {
   if (isStateful(node.roles) || cluster.seeds.length > 0) return []
   return [
     `node.roles: a node without any of ${STATEFUL_ROLES.join(', ')} cannot bootstrap a cluster; ` +
-      'set cluster.seeds to nodes that have these roles',
+      'set cluster.seeds to nodes that have these node roles',
   ]
 }
 

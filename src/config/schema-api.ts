@@ -16,13 +16,13 @@ export const API_OPTIONS = {
     default: null,
     absent:
       'only `tokens` apply. Without those, a node whose clients log in generates a token in DATA/api-token, and any other has an open API',
-    sentence: 'Bearer token with the admin role.',
+    sentence: 'Bearer token with the API role `admin`.',
   },
   tokens: {
     type: 'map',
     reload: 'always',
     entryName: 'token',
-    sentence: 'Additional bearer tokens, each with a name of your choice, a role and optionally a tenant.',
+    sentence: 'Additional bearer tokens, each with a name of your choice, an API role and optionally a tenant.',
     default: {},
     entries: {
       token: { type: 'secret', default: null, sentence: 'The bearer token. Required.' },
@@ -31,7 +31,7 @@ export const API_OPTIONS = {
         default: 'read',
         choices: API_ROLES,
         sentence:
-          'Role of the token: read (view state), publish (send and read messages), operate (manage clients and nodes) or admin (change the cluster and tenant settings). Each includes the previous ones.',
+          'API role of the token: read (view state), publish (send and read messages), operate (manage clients and nodes) or admin (change the cluster and tenant settings). Each includes the previous ones.',
       },
       tenant: {
         type: 'string',

@@ -185,7 +185,7 @@ export const LISTENER_OPTIONS = {
         default: 'none',
         choices: ['none', 'cn', 'o', 'ou'],
         sentence:
-          "Field of the client certificate's subject that names a role. With auth 'builtin', the client then needs no stored user.",
+          "Field of the client certificate's subject that names a user role. With auth 'builtin', the client then needs no stored user.",
       },
       certRole: {
         type: 'string',
@@ -193,7 +193,7 @@ export const LISTENER_OPTIONS = {
         default: null,
         absent: 'such clients are refused',
         sentence:
-          'Role of the clients that have a certificate, but neither a stored user nor a role by `roleFromCert`.',
+          'User role of the clients that have a certificate, but neither a stored user nor a user role by `roleFromCert`.',
       },
       clientIdFromCert: {
         type: 'choice',

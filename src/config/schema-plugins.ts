@@ -54,7 +54,7 @@ export const PLUGIN_OPTIONS = {
         type: 'group',
         reload: 'always',
         sentence:
-          'A user that is created at the first start of a cluster, with the role `first-user`, which allows # and the topics of the broker. An edited hash sets its password, and an edited name creates another user. It never revives a deleted user, or replaces a password that a command set.',
+          'A user that is created at the first start of a cluster, with the user role `first-user`, which allows # and the topics of the broker. An edited hash sets its password, and an edited name creates another user. It never revives a deleted user, or replaces a password that a command set.',
         options: {
           name: {
             type: 'string',
@@ -70,16 +70,16 @@ export const PLUGIN_OPTIONS = {
           backendRole: {
             type: 'string',
             default: null,
-            absent: 'no role is created',
+            absent: 'no user role is created',
             sentence:
-              "Name of a role for back ends, which is created in the user's tenant. It allows #, and has no limits.",
+              "Name of a user role for back ends, which is created in the user's tenant. It allows #, and has no limits.",
           },
           deviceRole: {
             type: 'string',
             default: null,
-            absent: 'no role is created',
+            absent: 'no user role is created',
             sentence:
-              "Name of a role for devices, which is created in the user's tenant. It allows publishing to devices/%u/#, and subscribing to commands/%u/#.",
+              "Name of a user role for devices, which is created in the user's tenant. It allows publishing to devices/%u/#, and subscribing to commands/%u/#.",
           },
         },
       },
@@ -102,7 +102,7 @@ export const PLUGIN_OPTIONS = {
   },
   authPostgres: {
     type: 'group',
-    sentence: "Options of `auth: 'postgres'`: users and their rules are read from a PostgreSQL database.",
+    sentence: "Options of `auth: 'postgres'`: users and their ACL entries are read from a PostgreSQL database.",
     options: AUTH_POSTGRES_OPTIONS,
   },
   events: {

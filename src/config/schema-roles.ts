@@ -23,20 +23,20 @@ export const ROLES_OPTION = {
   entryName: 'role',
   max: 10_000,
   sentence:
-    'Roles, which say what users may publish and subscribe to. They are stored in the cluster at start-up. Removing one from the file does not delete it.',
+    'User roles, which say what users may publish and subscribe to. They are stored in the cluster at start-up. Removing one from the file does not delete it.',
   entries: {
-    name: { type: 'string', default: null, required: true, sentence: 'Name of the role, unique within its tenant.' },
-    tenant: { type: 'string', default: DEFAULT_TENANT, sentence: 'Tenant of the role.' },
+    name: { type: 'string', default: null, required: true, sentence: 'Name of the user role, unique within its tenant.' },
+    tenant: { type: 'string', default: DEFAULT_TENANT, sentence: 'Tenant of the user role.' },
     rules: {
       type: 'list',
       default: [],
       itemsMax: USER_LIMITS.topicsMax,
       sentence:
-        'Rules as `flockmq roles set` takes them, such as `allow publish sensors/%u/#`. The first matching rule wins, and the rest is denied.',
+        'ACL entries as `flockmq roles set` takes them, such as `allow publish sensors/%u/#`. The first matching entry wins, and the rest is denied.',
     },
     limits: {
       type: 'group',
-      sentence: "Limits of the role's users, in place of the tenant's.",
+      sentence: "Limits of the user role's users, in place of the tenant's.",
       options: {
         ...LIMIT_OPTIONS,
         networks: {

@@ -43,14 +43,14 @@ function messageFields(sentence: string): GroupOption {
 /** The fields of a rule. The API's schema is derived from this table too. */
 export const RULE_OPTIONS: OptionTable = {
   name: {
-    ...text('Name of the rule, unique within its tenant.'),
+    ...text('Name of the message rule, unique within its tenant.'),
     required: true,
     pattern: RULE_NAME_PATTERN,
     allowed: '1 to 64 letters, digits and _ . -',
   },
   filter: { ...text('Topic filter that selects the messages.'), required: true },
-  enabled: { type: 'boolean', default: true, sentence: 'Whether the rule runs.' },
-  when: text('Condition under which the rule runs.'),
+  enabled: { type: 'boolean', default: true, sentence: 'Whether the message rule runs.' },
+  when: text('Condition under which the message rule runs.'),
   changed: text('Expression whose value must differ from the last one for the same output topic.'),
   orEvery: {
     type: 'integer',
@@ -74,10 +74,10 @@ export const RULES_OPTION = {
   reload: 'always',
   entryName: 'rule',
   max: 10_000,
-  sentence: 'Rules that change, check or react to messages, in their running order. See docs/applications/rules.md.',
+  sentence: 'Message rules that change, check or react to messages, in their running order. See docs/applications/rules.md.',
   entries: {
     ...RULE_OPTIONS,
-    tenant: { type: 'string', default: DEFAULT_TENANT, sentence: 'Tenant whose messages the rule sees.' },
+    tenant: { type: 'string', default: DEFAULT_TENANT, sentence: 'Tenant whose messages the message rule sees.' },
   } as OptionTable,
 } as const satisfies RecordsOption
 

@@ -42,7 +42,7 @@ export const WORKERS_MAX = 32
 export const SCHEMA = {
   node: {
     type: 'group',
-    sentence: 'Identity, roles and data directory of this node.',
+    sentence: 'Identity, node roles and data directory of this node.',
     options: {
       name: {
         type: 'string',

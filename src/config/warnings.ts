@@ -176,7 +176,7 @@ function unusedOfListeners({ mqtt, plugins }: Config, listeners: [string, Listen
     if (!providers.includes('builtin'))
       unused.push([
         under(key, 'tls.roleFromCert', 'tls.certRole'),
-        `with auth: ${auth}; only builtin gives roles to certificates`,
+        `with auth: ${auth}; only builtin gives user roles to certificates`,
       ])
     // Warn that `tls.ca` has no effect only if the authentication method is known to ignore client certificates. That
     // is not known for a webhook or a plugin module, because they receive the certificate and might check it.

@@ -142,7 +142,7 @@ export interface Rejection {
 
 /** Returns the result of a message from the records or rows that it became. An undefined outcome is still open. */
 export function resultOf(parts: readonly { outcome: null | Rejection | undefined }[]): SendResult {
-  if (parts.length === 0) return { rejected: 'No rule of the connector matches the message any more' }
+  if (parts.length === 0) return { rejected: 'No mapping of the connector matches the message any more' }
   if (parts.some(({ outcome }) => outcome === undefined)) return 'deferred'
   const rejection = parts.find(({ outcome }) => outcome !== null)?.outcome ?? null
   if (!rejection?.isRefusal || parts.every(({ outcome }) => outcome !== null)) return rejection

@@ -126,7 +126,7 @@ export function checkDefinition(definition: ConnectorDefinition): DefinitionProb
   if (bytes > DEFINITION_BYTES_MAX) {
     problems.push({
       key: 'out',
-      problem: `the definition has ${bytes} bytes, more than ${DEFINITION_BYTES_MAX}; split its rules over several connectors`,
+      problem: `the definition has ${bytes} bytes, more than ${DEFINITION_BYTES_MAX}; split its mappings over several connectors`,
     })
   }
   const reported = new Set(problems.map(({ key }) => key))

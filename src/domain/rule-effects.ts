@@ -18,5 +18,5 @@ export interface RuleEffect {
 export function describeEffect({ rule, topic, action, to, conditional }: RuleEffect): string {
   const verb = conditional ? `may ${action}` : action === 'copy' ? 'copies' : `${action}s`
   const target = to ?? 'a topic that depends on the message, whose receivers are not listed'
-  return `Rule "${rule}" ${verb} messages on ${topic}${action === 'move' || action === 'copy' ? ` to ${target}` : ''}.`
+  return `Message rule "${rule}" ${verb} messages on ${topic}${action === 'move' || action === 'copy' ? ` to ${target}` : ''}.`
 }

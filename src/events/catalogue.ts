@@ -42,7 +42,7 @@ export const DROP_REASONS = [
   'overload', // The node or a sub-broker is overloaded and sheds load
   'undeliverable', // A connector can neither deliver the message nor publish it as a dead letter
   'loop', // Loop prevention discarded a message that came back to a connector
-  'no-rule', // A bridge received a message that matches none of its inbound rules
+  'no-rule', // A bridge received a message that matches none of its inbound mappings
   'invalid-topic', // A publish to $delayed/ has a malformed delay, or an inner topic that is not allowed
   'rule-refused', // A rule refused the message
   'rule-dropped', // A rule with `drop` discarded the message
@@ -176,7 +176,7 @@ export const EVENTS = {
   'publish.denied': { level: 'info', sentence: 'Publish not authorized', detail: { ...TOPIC_AND_QOS, ...USER } },
   'publish.refused': {
     level: 'info',
-    sentence: 'Publish refused by a rule',
+    sentence: 'Publish refused by a message rule',
     detail: { ...TOPIC_AND_QOS, message: 'string' },
   },
   'publish.failed': {

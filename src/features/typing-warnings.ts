@@ -25,7 +25,7 @@ export function banWarnings({ kind, value }: Pick<BanTarget, 'kind' | 'value'>):
 
 export function roleWarnings({ name, rules }: Pick<Role, 'name' | 'rules'>, find = findStrayInPattern): string[] {
   const ofRules = rules.flatMap(({ topics }, index) =>
-    topics.flatMap((topic) => strayWarnings(`rule ${index + 1}: topic`, topic, find)),
+    topics.flatMap((topic) => strayWarnings(`ACL entry ${index + 1}: topic`, topic, find)),
   )
   return [...strayWarnings('role name', name), ...ofRules]
 }

@@ -135,7 +135,7 @@ function applyCheck(set: RuleSet, result: RuleResult, steps: RuleStep[], check: 
       verdict: 'refuse',
       outputs: [],
       deadLetter: result.message.qos > 0 ? step.failure : null,
-      reason: `Rule "${step.rule}" refused the message: ${problem.why}`,
+      reason: `Message rule "${step.rule}" refused the message: ${problem.why}`,
     })
   }
   result.outputs = result.outputs.filter(({ message, ruleIndex, item }) => {

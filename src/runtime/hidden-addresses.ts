@@ -104,6 +104,6 @@ function describe(listeners: readonly string[], cause: string): string[] {
   if (listeners.length === 0) return []
   const where = `${listeners.length === 1 ? 'listener' : 'listeners'} ${listeners.join(', ')}`
   return [
-    `address rules may see a proxy instead of the client on ${where}: ${cause} (docs/operations/proxies.md#hidden-addresses)`,
+    `limits and bans by address may see a proxy instead of the client on ${where}: ${cause} (docs/operations/proxies.md#hidden-addresses)`,
   ]
 }

@@ -330,7 +330,7 @@ export class RangeNode implements MetricSource {
     } catch (error) {
       this.#options.log.error(
         { err: error },
-        'Invalid range balancer rules in the cluster metadata: keeping the previous ones',
+        'Invalid range balancer policies in the cluster metadata: keeping the previous ones',
       )
       rules = before ?? rulesOf(this.replication, new MetaObserver().state)
     }

@@ -6,13 +6,13 @@ export const COUNT_QUOTA_SETTINGS = {
   partitionsPerStreamMax: { ...quota(64, 64, ''), min: 1, sentence: 'Maximum partitions of a new stream.' },
   declaredGroupsMax: quota(100, 50_000, 'Maximum declared groups'),
   connectorsMax: quota(256, 50_000, 'Maximum connectors'),
-  rulesMax: quota(64, 64, 'Maximum rules that are defined through the API'),
+  rulesMax: quota(64, 64, 'Maximum message rules that are defined through the API'),
   ruleBytesMax: {
-    ...quota(65_536, 65_536, 'Maximum stored size of the rules that are defined through the API'),
+    ...quota(65_536, 65_536, 'Maximum stored size of the message rules that are defined through the API'),
     unit: 'bytes',
   },
   usersMax: quota(1_000_000_000, 1_000_000_000, 'Maximum stored users, within api.usersPerTenantMax'),
-  rolesMax: quota(10_000, 10_000, 'Maximum stored roles'),
+  rolesMax: quota(10_000, 10_000, 'Maximum stored user roles'),
   tokensMax: quota(1_000, 1_000, 'Maximum stored API tokens'),
   bansMax: quota(10_000, 10_000, "Maximum bans, when a tenant's own token adds one"),
 } as const

@@ -242,7 +242,7 @@ export const CLIENT_SETTINGS = {
     default: false,
     live: true,
     sentence:
-      'Lets users and roles only lower queueMessagesMax, queueBytesMax and publishesPerSecondMax, not raise them.',
+      'Lets users and user roles only lower queueMessagesMax, queueBytesMax and publishesPerSecondMax, not raise them.',
   },
   queueQos0: {
     type: 'boolean',

@@ -42,7 +42,7 @@ export const TENANT_SETTINGS = {
     max: 100_000_000,
     unit: 'count',
     live: true,
-    sentence: 'Maximum values that rules with `changed` remember; 0 = none. Further topics are not filtered.',
+    sentence: 'Maximum values that message rules with `changed` remember; 0 = none. Further topics are not filtered.',
   },
   streamReplay: {
     type: 'boolean',

@@ -170,7 +170,7 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     await succeed('balancers set coolDownMs 1000')
     await settled()
     await until(async () => {
-      expect(await succeed('status')).toMatch(/^ +1 zone failure of 3 zones, limited by cluster-1, dist-1/m)
+      expect(await succeed('status')).toMatch(/^ +1 zone failure of 3 zones, limited by the replicas of settings, routes/m)
       expect(await metrics()).toMatch(/^flockmq_cluster_tolerated_zone_failures 1$/m)
     })
     await expectService()
@@ -197,7 +197,7 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     await until('the stop is safe at the first check', async () => {
       const { stdout, stderr } = await repeatCommand('safe-to-stop --wait', wait)
       expect(stderr).toBe(
-        'The stop is not reserved, because the API token lacks the role operate: stop one node at a time\n',
+        'The stop is not reserved, because the API token lacks the API role operate: stop one node at a time\n',
       )
       return stdout === 'flockmq-3 can be stopped\n'
     })

@@ -419,7 +419,7 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
       'cannot be combined with clientNodes',
     ],
     [{ replicaCount: 0 }, 'replicaCount'],
-    [{ ...INDEPENDENT, retainNodes: { replicaCount: 0 } }, 'no other nodes have these roles: retain'],
+    [{ ...INDEPENDENT, retainNodes: { replicaCount: 0 } }, 'no other nodes have these node roles: retain'],
     [{ zone: { label: "a'b" } }, 'label'],
     [{ replicas: 5 }, 'replicas'],
     [{ config: { mqtt: { rebalance: { noticeSeconds: '1m' } } } }, 'noticeSeconds must be a whole number'],

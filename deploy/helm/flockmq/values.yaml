@@ -11,7 +11,7 @@ clientNodes:
   # resources, persistence, antiAffinity, nodeSelector, tolerations, podAnnotations, podLabels, priorityClassName, drainSeconds.
 
 # Separate nodes for the routes, for the sessions and streams, and for the retained messages. Each takes the keys of
-# clientNodes. The nodes of replicaCount keep the roles that have no nodes of their own. If none is left, it may be 0.
+# clientNodes. The nodes of replicaCount keep the node roles that have no nodes of their own. If none is left, it may be 0.
 distNodes:
   replicaCount: 0
 inboxNodes:
@@ -27,7 +27,7 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The files of `flockmq init`, which give the cluster TLS, stored users and roles. Set both for a new installation.
+# The files of `flockmq init`, which give the cluster TLS, stored users and user roles. Set both for a new installation.
 init:
   # A Secret with the files api-token, cluster-secret, tls-cert.pem, tls-key.pem and, for renewals, tls-ca-key.pem.
   secretName: ""

@@ -186,9 +186,9 @@ function admitByCertificate(
   // An operator must be able to store a disabled user of this name.
   if (!isRecordName(user)) return refused(0x87, 'the certificate does not hold a valid user name')
   const role = (roleFrom === 'none' ? null : readField(certificate, roleFrom)) ?? fallback
-  if (role === null) return refused(0x87, `the certificate needs one field "${roleFrom}" that names a role`)
+  if (role === null) return refused(0x87, `the certificate needs one field "${roleFrom}" that names a user role`)
   if (!isRecordName(role) || !accounts.hasRole(tenant, role))
-    return refused(0x87, `the certificate's role ${JSON.stringify(role.slice(0, 100))} does not exist`)
+    return refused(0x87, `the certificate's user role ${JSON.stringify(role.slice(0, 100))} does not exist`)
   const permissions = new FilePermissions(accounts.open(tenant, user, role), subject)
   const identity = { tenant: tenant as TenantId, user, attributes: { certificateRole: role }, permissions }
   return { result: 'accepted', identity }

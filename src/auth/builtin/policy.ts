@@ -73,7 +73,7 @@ export class TenantPolicies {
       // Full access covers everything that the user's earlier roles have not denied.
       if (role.initial) return rules.length === 0 ? null : indexOf('allow')
       rules.push(...role.rules.map(toAclRule))
-      names.rules.push(...role.rules.map((_, index) => `rule ${index + 1} of role "${name}"`))
+      names.rules.push(...role.rules.map((_, index) => `ACL entry ${index + 1} of role "${name}"`))
     }
     return indexOf('deny')
   }

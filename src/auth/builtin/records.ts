@@ -146,8 +146,8 @@ export function encodeRole({ tenant, name, rules, initial, ...limited }: Uncheck
   validateTenant(tenant)
   validateName('role name', name)
   const subject = `role ${JSON.stringify(name)}`
-  if (!Array.isArray(rules)) throw invalid(subject, 'expected a list of rules')
-  const checked = rules.map((rule, index) => validateRule(`rule ${index + 1} of ${subject}`, rule))
+  if (!Array.isArray(rules)) throw invalid(subject, 'expected a list of ACL entries')
+  const checked = rules.map((rule, index) => validateRule(`ACL entry ${index + 1} of ${subject}`, rule))
   const topics = checked.reduce((sum, rule) => sum + rule.topics.length, 0)
   if (topics > USER_LIMITS.topicsMax) {
     throw invalid(subject, `it has ${topics} topic patterns, more than ${USER_LIMITS.topicsMax}`)
@@ -176,7 +176,7 @@ export function encodeToken({ tenant, name, role, secretHash, createdMs, expires
   if (tenant !== null) validateTenant(tenant)
   validateName('token name', name)
   const subject = `token ${JSON.stringify(name)}`
-  if (!API_ROLES.includes(role)) throw invalid(subject, `the role must be one of ${API_ROLES.join(', ')}`)
+  if (!API_ROLES.includes(role)) throw invalid(subject, `the API role must be one of ${API_ROLES.join(', ')}`)
   if (typeof secretHash !== 'string' || !/^[0-9a-f]{64}$/.test(secretHash)) {
     throw invalid(subject, 'the hash of the secret is not a SHA-256 digest')
   }

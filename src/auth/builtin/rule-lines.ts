@@ -16,7 +16,7 @@ export function parseRuleLine(text: string, exact = false): RoleRule | string {
   if (match !== null) return { effect: match[1], action: match[2], topics: [match[3]] } as RoleRule
   const form = "write allow or deny, then publish, subscribe or both, then a topic filter, as in 'allow publish a/#'"
   const cause = isEmqxAcl(text) ? "it is in the syntax of EMQX's acl.conf; " : ''
-  return `Invalid rule ${quoteVisibly(text.slice(0, 200))}: ${cause}${form}`
+  return `Invalid ACL entry ${quoteVisibly(text.slice(0, 200))}: ${cause}${form}`
 }
 
 export function formatRuleLines(rules: readonly RoleRule[]): string[] {

@@ -74,7 +74,7 @@ export function readConnectResponse(
   if (answer.permissions === undefined) {
     if (checks === null)
       throw new InvalidPluginResponse(
-        'the response must have "permissions" (rules or "all"), because no checkUrl is set',
+        'the response must have "permissions" (ACL entries or "all"), because no checkUrl is set',
       )
     return { result: 'accepted', identity: { permissions: checks(who), ...who } }
   }

@@ -16,7 +16,7 @@ import type { TokenRoles } from './token-roles.ts'
 const ROLES_MAX = 256
 const ROLE_BYTES_MAX = 8192
 
-const ROLES_NOT_LOADED = refused(0x88, 'this node has not received the roles of the cluster yet')
+const ROLES_NOT_LOADED = refused(0x88, 'this node has not received the user roles of the cluster yet')
 
 /**
  * Builds a client's identity from the claims of a token whose signature and validity period are already verified.

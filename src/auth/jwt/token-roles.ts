@@ -22,7 +22,7 @@ export interface TokenTerms {
 
 const ENABLED = { disabled: false, clientId: null }
 const REVOKED = new UserRules(null, null)
-const NOTHING = new AclIndex({ byDefault: 'deny', rules: [], names: { whole: "the token's roles", rules: [] } })
+const NOTHING = new AclIndex({ byDefault: 'deny', rules: [], names: { whole: "the token's user roles", rules: [] } })
 
 /** Applies the cluster's roles to the clients whose tokens name them. Stored users play no part in it. */
 export class TokenRoles implements RoleDirectory {

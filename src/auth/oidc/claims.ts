@@ -25,7 +25,7 @@ export class NoRole extends BrokerError {
   readonly person: string
 
   constructor(person: string, reason: string) {
-    super('NOT_AUTHORIZED', `"${person}" has no role in FlockMQ: ${reason}. Ask an administrator for access`)
+    super('NOT_AUTHORIZED', `"${person}" has no API role in FlockMQ: ${reason}. Ask an administrator for access`)
     this.person = person
   }
 }

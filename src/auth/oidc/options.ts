@@ -3,7 +3,7 @@ import type { ListOption, OptionTable, OptionValues } from '../../base/options/o
 import { API_ROLES, type ApiRole } from '../../rpc/access/api-roles.ts'
 
 function valuesFor(role: ApiRole) {
-  const sentence = `Values of \`rolesClaim\` that give the role ${role}.`
+  const sentence = `Values of \`rolesClaim\` that give the API role ${role}.`
   return { type: 'list', default: [], sentence } as const satisfies ListOption
 }
 
@@ -52,7 +52,7 @@ export const OIDC_OPTIONS = {
   },
   roles: {
     type: 'group',
-    sentence: 'The claim values that give a role in the whole cluster. The highest one applies.',
+    sentence: 'The claim values that give an API role in the whole cluster. The highest one applies.',
     options: ROLE_OPTIONS,
   },
   tenantClaim: {
@@ -63,7 +63,7 @@ export const OIDC_OPTIONS = {
   },
   tenantRoles: {
     type: 'group',
-    sentence: 'The claim values that give a role only in the tenant of `tenantClaim`, if `roles` gives none.',
+    sentence: 'The claim values that give an API role only in the tenant of `tenantClaim`, if `roles` gives none.',
     options: ROLE_OPTIONS,
   },
   sessionSeconds: {

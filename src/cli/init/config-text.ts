@@ -80,9 +80,9 @@ export function configText(
     'tenants.default.overlappingSubscriptions': 'Sends one copy per subscription identifier, as Node-RED needs.',
     'tenants.default.queueOrderedGroups': 'Keeps an ordered group of clean sessions in order when its members change.',
     'plugins.authBuiltin.firstUser': 'Created at the first start. Change it here, or with `flockmq users`.',
-    'plugins.authBuiltin.firstUser.backendRole': 'A role that allows #.',
+    'plugins.authBuiltin.firstUser.backendRole': 'A user role that allows #.',
     'plugins.authBuiltin.firstUser.deviceRole':
-      'A role that publishes to devices/%u/# and subscribes to commands/%u/#.',
+      'A user role that publishes to devices/%u/# and subscribes to commands/%u/#.',
   }
   for (const [key, comment] of Object.entries(comments)) addComment(document, key.split('.'), comment)
   return document.toString({ lineWidth: 0 })

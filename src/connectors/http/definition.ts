@@ -61,7 +61,7 @@ export const HTTP_OPTIONS = {
     type: 'records',
     entryName: 'rule',
     max: RULES_MAX,
-    sentence: 'Rules that select the MQTT messages to post to the HTTP endpoint.',
+    sentence: 'Mappings that select the MQTT messages to post to the HTTP endpoint.',
     entries: OUT_RULE_OPTIONS,
   },
   tls: { type: 'group', sentence: 'TLS settings for the connection to the HTTP endpoint.', options: TLS_OPTIONS },
@@ -74,7 +74,7 @@ export function checkHttpDefinition(definition: HttpDefinition): DefinitionProbl
   const problems = [...checkUrl(url), ...checkHeaders(headers)]
   const report = (key: string, problem: string): void => void problems.push({ key, problem })
   if (out.length === 0 && events.types.length === 0)
-    report('out', 'must have at least one rule, unless events.types is set')
+    report('out', 'must have at least one mapping, unless events.types is set')
   if (rejectStatuses.some((status) => !/^[45]\d\d$/.test(status))) {
     report('rejectStatuses', 'must be a list of HTTP statuses from 400 to 599')
   }

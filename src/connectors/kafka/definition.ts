@@ -25,7 +25,7 @@ export const KAFKA_OPTIONS = {
     type: 'records',
     entryName: 'rule',
     max: RULES_MAX,
-    sentence: 'Rules that select the MQTT messages to send to Kafka.',
+    sentence: 'Mappings that select the MQTT messages to send to Kafka.',
     entries: {
       ...OUT_RULE_OPTIONS,
       topic: {
@@ -48,7 +48,7 @@ export const KAFKA_OPTIONS = {
     type: 'records',
     entryName: 'rule',
     max: RULES_MAX,
-    sentence: 'Rules that consume Kafka topics and publish their records as MQTT messages.',
+    sentence: 'Mappings that consume Kafka topics and publish their records as MQTT messages.',
     entries: {
       topic: { type: 'string', default: null, required: true, sentence: 'Kafka topic.' },
       mqttTopic: {
@@ -90,7 +90,7 @@ export const KAFKA_OPTIONS = {
     absent: 'flockmq.TENANT.NAME',
     pattern: '^[!-~]{1,255}$',
     allowed: '1 to 255 printable ASCII characters without spaces',
-    sentence: 'Kafka consumer group that reads the topics of the `in` rules.',
+    sentence: 'Kafka consumer group that reads the topics of the `in` mappings.',
   },
   startFrom: {
     type: 'choice',
@@ -197,7 +197,7 @@ export function checkKafkaDefinition(definition: KafkaDefinition): DefinitionPro
     report(`in.${index}.mqttTopic`, templateProblem(mqttTopic, recordPlaceholders(tenant)) ?? problem)
   }
   if (out.length + definition.in.length + events.types.length === 0) {
-    report('out', 'must have at least one rule, unless "in" or events.types is set')
+    report('out', 'must have at least one mapping, unless "in" or events.types is set')
   }
   if (events.topic !== null) {
     if (events.types.length === 0) report('events.types', 'is required with events.topic')

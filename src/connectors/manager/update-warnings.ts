@@ -21,13 +21,13 @@ export function updateWarnings(
   const destination = changedKeys(destinationKeys, before, after)
   if (destination !== '') warnings.push(`${destination} changed: ${backlog} is sent with the new settings`)
   if (sendsByRule && !isDeepStrictEqual(before.out, after.out))
-    warnings.push(`out changed: a message in ${backlog} that matches the new rules is sent by them`)
+    warnings.push(`out changed: a message in ${backlog} that matches the new mappings is sent by them`)
   const removed = removedRules(before, after)
   if (removed !== null) {
     const outcome = isDeepStrictEqual(formerRules?.[0], removed)
-      ? 'is still sent by that rule'
-      : 'becomes a dead letter, because the rule cannot be stored; restore the rule until the backlog is empty'
-    warnings.push(`A message in ${backlog} that matches only a removed rule ${outcome}`)
+      ? 'is still sent by that mapping'
+      : 'becomes a dead letter, because the mapping cannot be stored; restore the mapping until the backlog is empty'
+    warnings.push(`A message in ${backlog} that matches only a removed mapping ${outcome}`)
   } else if (!sendsByRule && before.out.some((rule) => !after.out.some(({ filter }) => filter === rule.filter))) {
     warnings.push(`out changed: ${backlog} is still sent in full`)
   }
@@ -46,7 +46,7 @@ function inboundWarnings(before: ConnectorDefinition, after: ConnectorDefinition
   const changed = changedKeys(source.keys, before, after)
   const warnings = changed === '' ? [] : [`${changed} changed: ${source.warning}`]
   if (before.in.some((rule) => !after.in?.some((other) => isDeepStrictEqual(rule, other))))
-    warnings.push('in changed: waiting inbound messages follow the new rules, and are not published if none matches')
+    warnings.push('in changed: waiting inbound messages follow the new mappings, and are not published if none matches')
   return warnings
 }
 

@@ -21,13 +21,13 @@ const MAPPING_OPTIONS = {
     ...TOPIC_TEXT,
     absent: 'none',
     sentence:
-      'Topic prefix in this cluster: the rule covers the local topics that match this prefix followed by `filter`. On the remote broker, they have `remotePrefix` instead.',
+      'Topic prefix in this cluster: the mapping covers the local topics that match this prefix followed by `filter`. On the remote broker, they have `remotePrefix` instead.',
   },
   remotePrefix: {
     ...TOPIC_TEXT,
     absent: 'none',
     sentence:
-      'Topic prefix on the remote broker: the rule covers the remote topics that match this prefix followed by `filter`. In this cluster, they have `localPrefix` instead.',
+      'Topic prefix on the remote broker: the mapping covers the remote topics that match this prefix followed by `filter`. In this cluster, they have `localPrefix` instead.',
   },
   retain: { type: 'boolean', default: true, sentence: 'Whether a bridged message keeps its retain flag.' },
 } as const satisfies OptionTable
@@ -69,7 +69,7 @@ export const MQTT_OPTIONS = {
     type: 'boolean',
     default: false,
     sentence:
-      'Whether the bridge asks for a clean session although it has `in` rules. It then misses what is published while it is disconnected, and `sessionExpirySeconds` has no effect.',
+      'Whether the bridge asks for a clean session although it has `in` mappings. It then misses what is published while it is disconnected, and `sessionExpirySeconds` has no effect.',
   },
   sessionExpirySeconds: {
     type: 'integer',
@@ -119,14 +119,14 @@ export const MQTT_OPTIONS = {
     type: 'records',
     entryName: 'rule',
     max: RULES_MAX,
-    sentence: 'Rules that select the messages to send to the remote broker. The first matching rule applies.',
+    sentence: 'Mappings that select the messages to send to the remote broker. The first matching mapping applies.',
     entries: {
       ...OUT_RULE_OPTIONS,
       ...MAPPING_OPTIONS,
       resendRetained: {
         type: 'boolean',
         default: false,
-        sentence: 'Whether the bridge sends the retained messages that match the rule each time it connects.',
+        sentence: 'Whether the bridge sends the retained messages that match the mapping each time it connects.',
       },
     },
   },
@@ -134,7 +134,7 @@ export const MQTT_OPTIONS = {
     type: 'records',
     entryName: 'rule',
     max: RULES_MAX,
-    sentence: 'Rules that select the messages to receive from the remote broker.',
+    sentence: 'Mappings that select the messages to receive from the remote broker.',
     entries: {
       filter: { type: 'string', default: null, required: true, sentence: 'Topic filter of the messages to receive.' },
       qos: { type: 'choice', default: 1, choices: [0, 1], sentence: 'QoS of the subscription on the remote broker.' },

@@ -57,7 +57,7 @@ export class PublishBuilder {
    */
   build({ id, message }: OutboundMessage): SendResult | undefined {
     const route = this.#routeOf(message.topic)
-    if (route === null) return { rejected: 'No outbound rule maps the topic to a valid remote topic' }
+    if (route === null) return { rejected: 'No outbound mapping maps the topic to a valid remote topic' }
     const { packet, outgoing } = this
     packet.messageExpirySeconds = remainingExpirySeconds(message, this.#clock.now())
     if (packet.messageExpirySeconds === 0) return null

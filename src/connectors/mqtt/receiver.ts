@@ -80,7 +80,7 @@ export class Receiver {
     const mapped = this.#mapping.map(packet.topic)
     if (mapped === null) {
       const isWanted = definition.in.some((rule) => topicMatches(remoteFilter(rule), packet.topic))
-      return isWanted ? 'No inbound rule maps the topic to a valid local topic' : this.#discard(packet)
+      return isWanted ? 'No inbound mapping maps the topic to a valid local topic' : this.#discard(packet)
     }
     const {
       messageExpiryInterval = NO_EXPIRY,
@@ -110,7 +110,7 @@ export class Receiver {
   #discard({ topic, qos }: Publish): null {
     this.#context.discard({ topic, qos }, 'no-rule')
     const { connector, logger } = this.#context
-    const cause = 'Discarding inbound messages that match no "in" rule of the connector'
+    const cause = 'Discarding inbound messages that match no "in" mapping of the connector'
     if (!this.#warned) logger.warn({ tenant: connector.tenant, connector: connector.name, topic }, cause)
     this.#warned = true
     return null

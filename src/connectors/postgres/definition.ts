@@ -63,7 +63,7 @@ export const POSTGRES_CONNECTOR_OPTIONS = {
     type: 'records',
     entryName: 'rule',
     max: RULES_MAX,
-    sentence: 'Rules that select the MQTT messages to write, and their tables.',
+    sentence: 'Mappings that select the MQTT messages to write, and their tables.',
     entries: {
       ...OUT_RULE_OPTIONS,
       table: {
@@ -102,7 +102,7 @@ export function checkPostgresDefinition(definition: PostgresDefinition): Definit
     problems.push(...checkDestination(`out.${index}`, { ...rule, kind: 'message' }))
   if (events.types.length === 0) {
     if (events.table !== null) report('events.types', 'is required if events.table is set')
-    else if (out.length === 0) report('out', 'must have at least one rule, unless events.types is set')
+    else if (out.length === 0) report('out', 'must have at least one mapping, unless events.types is set')
   } else if (events.table === null) report('events.table', 'is required if events.types is set')
   else {
     const { table, columns } = events

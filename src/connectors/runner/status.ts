@@ -57,7 +57,7 @@ export class StatusRecorder {
 
   /** Records which inbound rules the remote system refuses now. A refusal is also the last error. */
   refused(problem: string | null): void {
-    if (problem !== null) this.warn('Inbound connector rule refused: retrying', problem)
+    if (problem !== null) this.warn('Inbound connector mapping refused: retrying', problem)
     this.current.refusal = problem === null ? null : this.current.lastError!.message
   }
 

@@ -124,7 +124,7 @@ function Content({ screen }: { screen: Screen | undefined }): VNode {
     return (
       <Page title={screen.title}>
         <Empty icon="key" title="Your token does not allow this screen">
-          Sign in with a token that has a higher role, or that is not restricted to a tenant.
+          Sign in with a token that has a higher API role, or that is not restricted to a tenant.
         </Empty>
       </Page>
     )

@@ -90,7 +90,7 @@ export const SCREENS: readonly Screen[] = [
   },
   {
     id: 'rules',
-    title: 'Rules',
+    title: 'Message rules',
     group: 'Messaging',
     needs: 'GET /tenants/{tenant}/rules',
     perTenant: true,

@@ -54,7 +54,7 @@ export function clientSearchRoutes(
     route('GET /tenants/{tenant}/sessions/{client}/messages', {
       role: 'read',
       tag: 'sessions',
-      summary: 'List the messages queued for a persistent session, oldest first. Payloads require the role `publish`.',
+      summary: 'List the messages queued for a persistent session, oldest first. Payloads require the API role `publish`.',
       query: { ...PAGE, payload: PAYLOAD },
       result: QUEUED_MESSAGES,
       handle: (request) => {
@@ -67,7 +67,7 @@ export function clientSearchRoutes(
     route('GET /tenants/{tenant}/sessions/{client}/will', {
       role: 'read',
       tag: 'sessions',
-      summary: "Show a client's will. Its payload requires the role `publish`.",
+      summary: "Show a client's will. Its payload requires the API role `publish`.",
       query: { payload: PAYLOAD },
       result: WILL,
       handle: (request) => wills.show(keyOf(request.params.tenant, request.params.client), withPayload(request)),

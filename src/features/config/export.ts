@@ -113,7 +113,7 @@ class ConfigExport {
         const isImplied = role.name === DEFAULT_ROLE && role.rules.length === 0 && role.limits === undefined
         if (isImplied || !this.#selects(role.tenant)) continue
         for (const loss of lossesOf(role))
-          this.#warnings.push(`The role "${role.name}" of tenant "${role.tenant}" ${loss}`)
+          this.#warnings.push(`The user role "${role.name}" of tenant "${role.tenant}" ${loss}`)
         roles.push(this.#table(SCHEMA.roles.entries, { ...role, rules: formatRuleLines(role.rules) }, ['roles']))
       }
       after = page.next
@@ -217,7 +217,7 @@ class ConfigExport {
 function lossesOf({ rules, initial, cappedLimits }: Role): string[] {
   const hasPadding = rules.some(({ topics }) => topics.some((topic) => topic !== topic.trim()))
   return [
-    ...(initial ? ['has full access, but the rule `allow both #` lacks the topics that begin with $'] : []),
+    ...(initial ? ['has full access, but the ACL entry `allow both #` lacks the topics that begin with $'] : []),
     ...(cappedLimits ? ["has limits that its tenant's settings cap, but those of a file may exceed them"] : []),
     ...(hasPadding ? ['has a filter with white space at one end, which a file may drop'] : []),
   ]

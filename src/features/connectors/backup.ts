@@ -74,7 +74,7 @@ function describe({ name, tenant }: ConnectorRecord): string {
 
 function problemOf(record: ConnectorRecord): string | null {
   if ((record.originCluster?.length ?? 0) > 128) return 'an invalid cluster id'
-  if ((record.formerRules?.length ?? 0) > VALUE_BYTES_MAX) return `rules of more than ${VALUE_BYTES_MAX} bytes`
+  if ((record.formerRules?.length ?? 0) > VALUE_BYTES_MAX) return `mappings of more than ${VALUE_BYTES_MAX} bytes`
   return isName(record.name) ? null : 'an invalid name'
 }
 
@@ -189,14 +189,14 @@ async function restoreFormerRules(
   if (isStored && usable.length === rules.length) return
   const cause = isStored ? 'the backup lacks their secrets' : 'they exceed the limit'
   report.warn(
-    `Some rules that updates had removed from ${describe(record)} are not restored: ${cause}. Queued messages that match no rule become dead letters`,
+    `Some mappings that updates had removed from ${describe(record)} are not restored: ${cause}. Queued messages that match no mapping become dead letters`,
   )
 }
 
 function formerRulesOf(record: ConnectorRecord, definition: ConnectorDefinition): FormerRules[] {
   const rules = parseFormerRules(record.formerRules ?? '[]', definition)
   if (rules !== null) return rules
-  throw new BrokerError('INVALID_ARGUMENT', `Cannot restore ${describe(record)}: its removed rules are not valid`)
+  throw new BrokerError('INVALID_ARGUMENT', `Cannot restore ${describe(record)}: its removed mappings are not valid`)
 }
 
 /** Returns the cluster id that gives a bridge the client id of the original, or undefined if nothing must change. */

@@ -86,7 +86,7 @@ function collectPartition(sink: MetricSink, status: PartitionStatus): void {
   )
   sink.gauge(
     'flockmq_connector_inbound_refused',
-    '1 while the external system refuses the filter or topic of an `in` rule.',
+    '1 while the external system refuses the filter or topic of an `in` mapping.',
     status.refusal === null ? 0 : 1,
     labels,
   )

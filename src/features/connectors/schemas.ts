@@ -91,7 +91,7 @@ const PROGRESS = {
   ),
   refusal: orNull(
     'string',
-    'Which filters or topics of `in` rules the external system refuses now, and why. The other rules continue. Escape it before display.',
+    'Which filters or topics of `in` mappings the external system refuses now, and why. The other mappings continue. Escape it before display.',
   ),
   sent: field('integer', 'Messages that the external system has acknowledged since the partition started on its node.'),
   received: field('integer', 'Messages received from the external system since the partition started on its node.'),

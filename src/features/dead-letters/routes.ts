@@ -44,7 +44,7 @@ function routesAt(path: AnyPath, { tag, what, admin, clusterWide, find }: DeadLe
     route(`GET ${path}`, {
       role: 'read',
       tag,
-      summary: `List ${what}. Payloads require the role \`publish\`.`,
+      summary: `List ${what}. Payloads require the API role \`publish\`.`,
       query: { ...PAGE, payload: PAYLOAD },
       result: DEAD_LETTERS,
       handle: async (request) =>

@@ -72,12 +72,12 @@ const QUEUE = {
 }
 
 const OTHER_TOPIC = Type.Optional(
-  field('string', 'The topic on which the message arrives, if a rule or a prefix has changed it.'),
+  field('string', 'The topic on which the message arrives, if a message rule or a prefix has changed it.'),
 )
 
 const REACHED = {
   topic: OTHER_TOPIC,
-  conditional: Type.Optional(field('boolean', 'true if a rule lets only some of the messages through.')),
+  conditional: Type.Optional(field('boolean', 'true if a message rule lets only some of the messages through.')),
 }
 
 const receiver = <Kind extends string, Fields extends TProperties>(kind: Kind, properties: Fields) =>
@@ -119,11 +119,11 @@ export const EXPLANATION = object({
     'boolean',
     'If false, the node cannot confirm that its copy of the subscriptions is current: subscriptions may be missing, and QoS 1 and 2 publishes wait.',
   ),
-  notes: list(TEXT, 'What refuses or postpones a publish, apart from the rules.'),
+  notes: list(TEXT, 'What refuses or postpones a publish, apart from the message rules.'),
   rules: list(
     object({
       rule: TEXT,
-      topic: field('string', 'The topic that the message has when it reaches the rule.'),
+      topic: field('string', 'The topic that the message has when it reaches the message rule.'),
       action: choice(RULE_ACTIONS),
       to: orNull(
         'string',
@@ -131,7 +131,7 @@ export const EXPLANATION = object({
       ),
       conditional: field('boolean', 'true if it depends on the message whether this happens.'),
     }),
-    "What the tenant's rules do with a message on the topic, in order.",
+    "What the tenant's message rules do with a message on the topic, in order.",
   ),
   receivers: list(Type.Union(RECEIVERS)),
   more: field('integer', 'Number of matching subscribers omitted from `receivers`.'),
@@ -139,7 +139,7 @@ export const EXPLANATION = object({
     object({
       client: TEXT,
       node: orNull('string', 'The node that the client is connected to. null if it is offline.'),
-      rule: field('string', 'Names the rule that denies the topic.'),
+      rule: field('string', 'Names the ACL entry that denies the topic.'),
       topic: OTHER_TOPIC,
     }),
     'Clients of `receivers` that do not get the message, because their permissions deny the topic.',

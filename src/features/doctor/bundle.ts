@@ -11,7 +11,7 @@ const PART_BYTES_MAX = 2 * MIB
 const NODES_BYTES_MAX = 24 * MIB
 
 const CONTENTS =
-  'Contains addresses, host names, file paths, rules, client ids, topics, and the names of tenants and users. ' +
+  'Contains addresses, host names, file paths, ACL entries, message rules, client ids, topics, and the names of tenants and users. ' +
   'Contains no passwords, tokens, keys or message payloads, and of a URL only the scheme and host.'
 
 /** The fields whose text may start with a URL, and then go on. */

@@ -44,8 +44,8 @@ export async function clientNotices(
     notices.push(warning('clients', `Taken over in the last ${RECENT_MINUTES} minutes: ${clients}. ${remedy}`))
   }
   for (const [events, outcome, action] of [
-    [denied, 'denied', 'correct its topic, or allow that in its role or ACL'],
-    [refused, 'refused by a rule', '`flockmq sessions show` names the rule'],
+    [denied, 'denied', 'correct its topic, or allow that in its user role or ACL'],
+    [refused, 'refused by a message rule', '`flockmq sessions show` names the rule'],
   ] as const) {
     if (events.length === 0) continue
     const clients = name(byClient(events), ([last]) => `last to ${quoted(last!.detail.topic)}`)

@@ -164,9 +164,9 @@ async function ownNotices({ status, reloader, listening, api }: Sources): Promis
 async function defaultRoleNotices(records: RecordReader): Promise<Notice[]> {
   const tenants = records.loaded ? await tenantsWithFormerDefault(records, yieldToEventLoop) : []
   if (tenants.length === 0) return []
-  const fact = `Clients without a role may use every topic in these tenants, as up to 0.8.0: ${listed(tenants)}`
+  const fact = `Clients without a user role may use every topic in these tenants, as up to 0.8.0: ${listed(tenants)}`
   const advice =
-    'Give them roles, and run `flockmq roles delete default --tenant TENANT`, or state its rules with `roles set`'
+    'Give them user roles, and run `flockmq roles delete default --tenant TENANT`, or state its ACL entries with `roles set`'
   return [warning('roles', `${fact}. ${advice}`)]
 }
 

@@ -78,7 +78,7 @@ export class RequestRouter {
     if (chosen === null)
       throw new BrokerError(
         'UNAVAILABLE',
-        'Cannot send the request: no node with the role "mqtt" is up and not draining',
+        'Cannot send the request: no node with the node role "mqtt" is up and not draining',
       )
     return await this.#forward(chosen.node, request, signal)
   }

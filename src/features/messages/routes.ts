@@ -13,7 +13,7 @@ const PUBLISHED = {
   reasonCode: field('integer', 'The PUBACK reason code: 0, or 16 if no subscriber matched.'),
   reason: field('string'),
 }
-const NOTE = field('string', 'What the rules did with the message. Absent if it stayed on its topic.')
+const NOTE = field('string', 'What the message rules did with the message. Absent if it stayed on its topic.')
 const FAILURE = {
   error: field('string', 'Why the message was not published. Absent on success.'),
   code: field('string'),

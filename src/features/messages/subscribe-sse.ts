@@ -99,7 +99,7 @@ export class LiveMessages {
     }
     if (mqttNodes !== null) {
       const names = mqttNodes().map(({ name }) => name)
-      const others = names.length === 0 ? 'a node with the role "mqtt"' : names.slice(0, 5).join(' or ')
+      const others = names.length === 0 ? 'a node with the node role "mqtt"' : names.slice(0, 5).join(' or ')
       throw new BrokerError('UNAVAILABLE', `Cannot stream messages: this node serves no MQTT clients; use ${others}`)
     }
     const pageBytes = retained ? 2 * PAGE.bytesMax : 0

@@ -2,6 +2,7 @@
 
 import type { NodeNames } from '../../cluster/node-names.ts'
 import { STATEFUL_ROLES } from '../../cluster/roles.ts'
+import { contentsOf } from '../../domain/range-contents.ts'
 import {
   balancingProgress,
   type ClusterState,
@@ -73,13 +74,13 @@ export function describeSplits({ tolerates, cause, apart }: SplitTolerance, vote
   const described = (decidedBy: string[], message: string) => ({ tolerates, cause, apart, decidedBy, message })
   const quorum = Math.floor(voters.length / 2) + 1
   const mayLackMqtt = voters.filter(({ hasMqttRole }) => !hasMqttRole).length >= quorum
-  const serves = `serves all clients${mayLackMqtt ? ', if it has a node with the mqtt role' : ''}`
+  const serves = `serves all clients${mayLackMqtt ? ', if it has a node with the node role mqtt' : ''}`
   if (cause === null) {
     const names = voters.map(({ name }) => name).sort()
     const side = names.length === 1 ? names[0] : `${quorum} of ${names.join(', ')}`
     return described(names, `In any split in two, the side with ${side} ${serves}`)
   }
-  const why = `ranges are on different nodes${apart.length > 0 ? ` (${apart.join(', ')})` : ''}, because ${CAUSES[cause]}`
+  const why = `ranges are on different nodes${apart.length > 0 ? ` (${contentsOf(apart)})` : ''}, because ${CAUSES[cause]}`
   if (tolerates !== 'zone-splits')
     return described([], `A split in two can leave neither side with all quorums: ${why}`)
   const zones = [...new Set(voters.map(({ zone }) => zone))].sort()

@@ -4,7 +4,7 @@ import type { SettingBackup } from '../backup/stages/settings.ts'
 const BALANCER_RULES: SettingBackup = {
   section: BALANCER_SECTION,
   restore: ({ report }, record) =>
-    report.leaveOut(record, 'balancer rules depend on the nodes; set them with `flockmq balancers`'),
+    report.leaveOut(record, 'balancer policies depend on the nodes; set them with `flockmq balancers`'),
 }
 
 export const RANGES_BACKUP = { settings: [BALANCER_RULES] }

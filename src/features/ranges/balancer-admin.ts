@@ -126,7 +126,7 @@ export class BalancerAdmin {
     if (text.length > VALUE_CHARS_MAX) {
       throw new BrokerError(
         'CONFIG_INVALID',
-        `The value of balancer rule "${name}" is longer than ${VALUE_CHARS_MAX} characters`,
+        `The value of balancer policy "${name}" is longer than ${VALUE_CHARS_MAX} characters`,
       )
     }
     const value = canonicalRuleText(name, text)
@@ -166,12 +166,12 @@ export class BalancerAdmin {
     const change = { section: BALANCER_SECTION, name, value, expected }
     const response: MetaResponse = await this.#options.meta.mutate(ANY_KEY, { type: 'set', changes: [change] })
     if (response.type === 'done') return
-    throw new BrokerError('CONFLICT', `Cannot change rule "${name}": ${response.detail}`)
+    throw new BrokerError('CONFLICT', `Cannot change the balancer policy "${name}": ${response.detail}`)
   }
 
   #checkName(name: string): void {
     if (this.#allRules().some((rule) => rule.name === name)) return
     const known = this.rules().map((rule) => rule.name)
-    throw new BrokerError('CONFIG_INVALID', `Unknown balancer rule "${name}"; the rules are ${known.join(', ')}`)
+    throw new BrokerError('CONFIG_INVALID', `Unknown balancer policy "${name}"; the policies are ${known.join(', ')}`)
   }
 }

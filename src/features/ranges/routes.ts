@@ -114,14 +114,14 @@ export function rangeRoutes({
     route('GET /balancers', {
       role: 'read',
       tag: 'balancers',
-      summary: 'List the balancers that place ranges on nodes, with their planned actions and the rules in effect.',
+      summary: 'List the balancers that place ranges on nodes, with their planned actions and the policies in effect.',
       result: BALANCER_LIST,
       handle: () => balancerAdmin.list(),
     }),
     route('PUT /balancers/rules/{name}', {
       role: 'admin',
       tag: 'balancers',
-      summary: 'Set a rule of the range balancers for the whole cluster.',
+      summary: 'Set a balancer policy for the whole cluster.',
       body: object({ value: field(['string', 'number', 'boolean']) }),
       result: BALANCER_RULE,
       handle: ({ params, body }) => balancerAdmin.set(params.name, String(body.value)),
@@ -129,7 +129,7 @@ export function rangeRoutes({
     route('DELETE /balancers/rules/{name}', {
       role: 'admin',
       tag: 'balancers',
-      summary: 'Reset a rule of the range balancers to its configured or default value.',
+      summary: 'Reset a balancer policy to its configured or default value.',
       result: BALANCER_RULE,
       handle: ({ params }) => balancerAdmin.unset(params.name),
     }),

@@ -111,7 +111,7 @@ export const BALANCER_RULE = object({
   name: TEXT,
   value: TEXT,
   source: SOURCE,
-  otherwise: field('string', 'The value that applies when the rule is not set through the API.'),
+  otherwise: field('string', 'The value that applies when the policy is not set through the API.'),
 })
 
 export const BALANCER_LIST = object({

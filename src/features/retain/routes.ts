@@ -28,7 +28,7 @@ export function retainedRoutes(retained: RetainedAdmin, bodyBytesMax: number) {
     route('GET /tenants/{tenant}/retained', {
       role: 'read',
       tag: 'messages',
-      summary: 'List retained messages in topic order. Payloads require the role `publish`.',
+      summary: 'List retained messages in topic order. Payloads require the API role `publish`.',
       query: { ...PAGE, payload: PAYLOAD },
       result: object({ messages: list(MESSAGE_OUTPUT), next: NEXT }),
       handle: (request) => retained.list(request.params.tenant, pageOf(request.query), withPayload(request)),

@@ -14,7 +14,7 @@ export function checkList({ value }: { value: Uint8Array }): void {
 export const RULES_BACKUP = sectionStage({
   section: RULES_SECTION,
   type: 'rules',
-  label: 'rule lists',
+  label: 'message rule lists',
   field: 13,
   code: 11,
   limits: (state) => [clusterLimit(state, RULES_SECTION)],

@@ -148,8 +148,8 @@ export class RuleCatalog {
     const { set, listed } = this.build(tenant, this.stored(tenant, 'api'))
     for (const [index, { rule, broken: reason }] of listed.entries()) {
       for (const { field, message } of set.warnings[index]!)
-        log.warn({ tenant, rule: rule.name, field, reason: message }, 'A stored rule may have a mistake')
-      if (reason !== null) log.error({ tenant, rule: rule.name, reason }, 'Cannot run a stored rule')
+        log.warn({ tenant, rule: rule.name, field, reason: message }, 'A stored message rule may have a mistake')
+      if (reason !== null) log.error({ tenant, rule: rule.name, reason }, 'Cannot run a stored message rule')
     }
     const { failed, warned } = statistics.attach(tenant, set)
     const { state } = this.#parts.local

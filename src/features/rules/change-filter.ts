@@ -86,7 +86,7 @@ export class ChangeFilter {
   }
 
   collect(sink: MetricSink): void {
-    const help = 'Times that a rule with `changed` published without its memory'
+    const help = 'Times that a message rule with `changed` published without its memory'
     for (const [reason, count] of Object.entries(this.#uncompared))
       sink.counter('flockmq_rule_uncompared_total', help, count, { reason })
   }

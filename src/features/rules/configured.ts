@@ -65,7 +65,7 @@ export class ConfiguredRules implements FeatureConfiguration {
       recordsOrphans: true,
       retriesRefused: true,
       refused: (key, reason) =>
-        log.warn({ tenant: tenantOf(key), reason }, 'Cannot apply the rules of the configuration file yet: retrying'),
+        log.warn({ tenant: tenantOf(key), reason }, 'Cannot apply the message rules of the configuration file yet: retrying'),
     }
     const nodes = (key: string): string[] => Object.keys(this.#declared(key))
     this.#follower = new FileFollower({ ...parts, self: node }, { name: 'rules', nodes, deletes: () => false, target })
@@ -84,7 +84,7 @@ export class ConfiguredRules implements FeatureConfiguration {
     const [pending] = this.pending()
     if (pending !== undefined) {
       const reason = this.#heldBack() ?? pending.problem ?? 'they could not be stored in the cluster so far'
-      log.warn({ reason }, 'The rules of the configuration file are not in effect yet')
+      log.warn({ reason }, 'The message rules of the configuration file are not in effect yet')
     }
     for (const warning of this.#differences()) log.warn({}, `Configuration: ${warning}`)
   }
@@ -95,7 +95,7 @@ export class ConfiguredRules implements FeatureConfiguration {
       if (this.#follower.unstored(key) === null || this.#follower.overruled(key).length > 0) return []
       return changedRules(rules, this.#stored(key)?.rules ?? []).map(({ name, filter }) => {
         return {
-          subject: `rule "${name}"`,
+          subject: `message rule "${name}"`,
           tenant,
           filters: [filter],
           gates: [],
@@ -118,7 +118,7 @@ export class ConfiguredRules implements FeatureConfiguration {
         )
         return []
       } catch (error) {
-        return [`rules of tenant "${tenant}": ${errorMessage(error)}`]
+        return [`message rules of tenant "${tenant}": ${errorMessage(error)}`]
       }
     })
   }
@@ -177,7 +177,7 @@ export class ConfiguredRules implements FeatureConfiguration {
     const next = isUnused ? null : { ...list, declaredBy }
     const expected = meta.state.setting(CONFIGURED_SECTION, key)?.version ?? 0
     if ((await writeList(meta, { section: CONFIGURED_SECTION, tenant, expected }, next, changes)) === null) return false
-    if (list !== stored) log.info({ tenant, rules: own.length }, "Rules updated from this node's configuration")
+    if (list !== stored) log.info({ tenant, rules: own.length }, "Message rules updated from this node's configuration")
     return true
   }
 }

@@ -19,7 +19,7 @@ export function outputName({ rule, item, message }: Pick<Output, 'rule' | 'item'
 }
 
 export function describeFailure({ rule, field }: RuleFailure, problem: string): string {
-  return `Rule "${rule}" has failed${field === '' ? '' : ` in ${field}`}: ${problem}`
+  return `Message rule "${rule}" has failed${field === '' ? '' : ` in ${field}`}: ${problem}`
 }
 
 /** @param outputs those that are published although the rule has failed */

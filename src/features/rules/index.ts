@@ -71,7 +71,7 @@ export const rulesFeature = {
       ],
       tenantData: {
         count: async (tenant) => ({ rules: catalog.stored(tenant, 'api').length }),
-        configured: (tenant) => catalog.stored(tenant, 'file').map(({ rule }) => `the rule "${rule.name}"`),
+        configured: (tenant) => catalog.stored(tenant, 'file').map(({ rule }) => `the message rule "${rule.name}"`),
         remove: (tenant) => removeSettings(meta, [meta.state.setting(RULES_SECTION, keyOf(tenant)) ?? []].flat()),
         forget: (tenant) => {
           catalog.forget(tenant)
@@ -93,12 +93,12 @@ export const rulesFeature = {
         changes.collect(sink)
         sink.gauge(
           'flockmq_rule_remembered_values',
-          'Values that rules with `changed` remember, in ranges that this node leads',
+          'Values that message rules with `changed` remember, in ranges that this node leads',
           retain.lastValues.count(ledIds('retain')),
         )
         sink.gauge(
           'flockmq_rules_broken',
-          'Stored rules that cannot run, counted by each process that needed them',
+          'Stored message rules that cannot run, counted by each process that needed them',
           catalog.brokenCount(),
         )
       },

@@ -30,7 +30,7 @@ const LAST_PROBLEM = nullable(
     time: field('integer', 'Unix time in ms.'),
     topic: field('string', 'The topic as the publisher sent it.'),
     field: TEXT,
-    message: field('string', 'For the role `read`, it has nothing from the payload.'),
+    message: field('string', 'For the API role `read`, it has nothing from the payload.'),
   }),
 )
 

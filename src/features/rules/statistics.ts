@@ -106,17 +106,17 @@ export class RuleStatistics {
       for (const { counters } of rules.values()) for (const name of NAMES) total[name] += counters[COUNTERS[name]]
     }
     const { matched, outputs, errors, warnings, skipped, changed, dropped, setAside, refused } = total
-    sink.counter('flockmq_rule_matches_total', "Messages that matched a rule's filter, once for each rule", matched)
+    sink.counter('flockmq_rule_matches_total', "Messages that matched a message rule's filter, once for each rule", matched)
     for (const [result, count] of Object.entries({ skipped, changed, dropped, set_aside: setAside, refused })) {
-      sink.counter('flockmq_rule_results_total', 'What rules did with the messages that they matched', count, {
+      sink.counter('flockmq_rule_results_total', 'What message rules did with the messages that they matched', count, {
         result,
       })
     }
-    sink.counter('flockmq_rule_outputs_total', 'Messages that rules published', outputs)
-    sink.counter('flockmq_rule_errors_total', 'Times that a rule could not be evaluated', errors)
+    sink.counter('flockmq_rule_outputs_total', 'Messages that message rules published', outputs)
+    sink.counter('flockmq_rule_errors_total', 'Times that a message rule could not be evaluated', errors)
     sink.counter(
       'flockmq_rule_warnings_total',
-      'Times that a rule had a doubtful result, as from comparing text with a number',
+      'Times that a message rule had a doubtful result, as from comparing text with a number',
       warnings,
     )
   }

@@ -280,14 +280,14 @@ function countMoved(counters: RuleSet['counters'], ruleIndexes: readonly number[
 }
 
 function diversionOf({ rule, deadLetter }: RuleResult, message: Message | null): string {
-  if (message !== null) return `The rules moved the message to "${message.topic}".`
+  if (message !== null) return `The message rules moved the message to "${message.topic}".`
   return deadLetter === null
-    ? `Rule "${rule}" dropped the message.`
-    : `Rule "${rule}" failed, so the message is a dead letter.`
+    ? `Message rule "${rule}" dropped the message.`
+    : `Message rule "${rule}" failed, so the message is a dead letter.`
 }
 
 function refusalBy({ rule, redacted }: RuleFailure): string {
-  return `Rule "${rule}" refused the message: ${redacted}`
+  return `Message rule "${rule}" refused the message: ${redacted}`
 }
 
 /** Returns a failure if the message was refused by the stand-in of a broken rule. */

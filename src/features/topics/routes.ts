@@ -23,7 +23,7 @@ const LEVELS_DEFAULT = 100
 const GROUPS_DEFAULT = 50
 
 const LIMIT = Type.Integer({ minimum: 1, maximum: LEVEL_PAGE_MAX, default: LEVELS_DEFAULT })
-const PAYLOAD = Type.Boolean({ default: false, description: 'Include payloads. Requires the role `publish`.' })
+const PAYLOAD = Type.Boolean({ default: false, description: 'Include payloads. Requires the API role `publish`.' })
 
 export interface TopicRouteParts {
   tree: TopicTree

@@ -37,7 +37,7 @@ export type AccessResult = Omit<Static<typeof ACCESS>, 'notes'>
 const MATCHES_MAX = 100
 /** Maximum characters that the placeholders in all patterns of the tested user may expand to. */
 const EXPANSION_CHARS_MAX = 8 * 1024 * 1024
-const FILTERED = 'The subscription is granted, but receives only the topics that the rules allow.'
+const FILTERED = 'The subscription is granted, but receives only the topics that the ACL entries allow.'
 
 /**
  * Tests whether a user may publish or subscribe to a topic. The decision comes from the same ACL that real connections
@@ -114,6 +114,6 @@ function fill(pattern: string, { effect }: RoleRule, subject: AclSubject): strin
 
 function reasonOf(allowed: boolean, matches: readonly AccessMatch[]): string {
   const match = matches.find(({ effect }) => (effect === 'allow') === allowed)
-  if (match === undefined) return allowed ? 'The default role grants full access.' : 'No rule allows it.'
-  return `Rule ${match.rule} of role "${match.role}" ${allowed ? 'allows' : 'denies'} ${match.pattern}.`
+  if (match === undefined) return allowed ? 'The default role grants full access.' : 'No ACL entry allows it.'
+  return `ACL entry ${match.rule} of role "${match.role}" ${allowed ? 'allows' : 'denies'} ${match.pattern}.`
 }

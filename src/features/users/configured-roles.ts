@@ -63,7 +63,7 @@ export class ConfiguredRoles implements FeatureConfiguration {
         keeps: (_key, _field, _from, to) => to === undefined,
         store: (key, _value, changes) => this.#store(key, changes),
         refused: (key, reason) =>
-          log.error({ ...logFields(key), reason }, 'Cannot apply a role from the configuration file'),
+          log.error({ ...logFields(key), reason }, 'Cannot apply a user role from the configuration file'),
       },
     })
     // A restore or an older node may replace a role.
@@ -91,7 +91,7 @@ export class ConfiguredRoles implements FeatureConfiguration {
       const problem = this.#follower.refusalOf(key)
       return problem === undefined
         ? []
-        : { subject: `role "${role.name}"`, tenant: role.tenant, filters: [], gates: [], problem }
+        : { subject: `user role "${role.name}"`, tenant: role.tenant, filters: [], gates: [], problem }
     })
   }
 
@@ -135,12 +135,12 @@ export class ConfiguredRoles implements FeatureConfiguration {
     if (changes.some(({ value }) => value === null))
       log.warn(
         logFields(key),
-        'Role was removed from the configuration but still applies: delete it with `flockmq roles delete`',
+        'User role was removed from the configuration but still applies: delete it with `flockmq roles delete`',
       )
     const role = this.#unapplied(key)
     if (role === null) return true
     await roles.set({ limits: null, ...role })
-    log.info(logFields(key), "Role updated from this node's configuration")
+    log.info(logFields(key), "User role updated from this node's configuration")
     return true
   }
 }

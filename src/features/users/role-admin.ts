@@ -135,7 +135,7 @@ export class RoleAdmin {
     const user = force ? null : await findUser(this.#records, tenant, hasRole, checkpoint)
     if (user !== null) {
       throw refusal(
-        `users have it, such as "${user.name}". Give them another role first. With --yes (API: force=true), they lose its rules, including those that deny`,
+        `users have it, such as "${user.name}". Give them another role first. With --yes (API: force=true), they lose its ACL entries, including those that deny`,
       )
     }
     const value = name === DEFAULT_ROLE ? encodeRole({ tenant, name, rules: [] }).value : null

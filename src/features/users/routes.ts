@@ -125,7 +125,7 @@ function accountRoutes(dependencies: UserDependencies) {
     route('GET /tenants/{tenant}/users/{name}/access', {
       role: 'read',
       tag: 'users',
-      summary: 'Test whether a user may publish to a topic or subscribe to a filter, and show the matching rules.',
+      summary: 'Test whether a user may publish to a topic or subscribe to a filter, and show the matching ACL entries.',
       query: {
         action: choice(ACCESS_ACTIONS, { type: 'string' }),
         topic: field('string', 'A topic name, or a topic filter for `subscribe`.'),
@@ -253,14 +253,14 @@ function roleRoutes(dependencies: UserDependencies) {
     if (!dependencies.isDeclared({ tenant, name })) return { tenant, name }
     throw new BrokerError(
       'CONFLICT',
-      `Role "${name}" is defined in a node's configuration file: change or remove it there, and reload`,
+      `User role "${name}" is defined in a node's configuration file: change or remove it there, and reload`,
     )
   }
   return [
     route('GET /tenants/{tenant}/roles', {
       role: 'read',
       tag: 'roles',
-      summary: "List a tenant's roles by name. The first page also begins with the default role.",
+      summary: "List a tenant's user roles by name. The first page also begins with the default role.",
       query: schemas.NAME_PAGE,
       result: schemas.ROLES,
       handle: (request) => roles.list(request.params.tenant, pageOf(request.query)),
@@ -268,14 +268,14 @@ function roleRoutes(dependencies: UserDependencies) {
     route('GET /tenants/{tenant}/roles/{name}', {
       role: 'read',
       tag: 'roles',
-      summary: 'Show a role.',
+      summary: 'Show a user role.',
       result: schemas.ROLE,
       handle: ({ params }) => roles.show(params.tenant, params.name),
     }),
     route('PUT /tenants/{tenant}/roles/{name}', {
       role: 'admin',
       tag: 'roles',
-      summary: 'Create a role, or replace its rules, its limits or both. This also affects connected clients.',
+      summary: 'Create a user role, or replace its ACL entries, its limits or both. This also affects connected clients.',
       body: object(optional({ rules: schemas.RULES, limits: schemas.NEW_LIMITS, version: IF_VERSION })),
       result: schemas.ROLE,
       handle: ({ params, body: { version, ...body }, caller }) =>
@@ -284,11 +284,11 @@ function roleRoutes(dependencies: UserDependencies) {
     route('DELETE /tenants/{tenant}/roles/{name}', {
       role: 'admin',
       tag: 'roles',
-      summary: 'Delete a role that no user has. The default role then allows nothing.',
+      summary: 'Delete a user role that no user has. The default role then allows nothing.',
       query: {
         force: Type.Boolean({
           default: false,
-          description: 'Also delete it if users have it, unless it limits their networks. They lose its rules.',
+          description: 'Also delete it if users have it, unless it limits their networks. They lose its ACL entries.',
         }),
       },
       result: schemas.DELETED,
@@ -334,7 +334,7 @@ function tokenRoutes(tokens: Tokens) {
       role: 'read',
       anyTenant: true,
       tag: 'tokens',
-      summary: "Show the caller's own name, role and tenant. Every token may call it.",
+      summary: "Show the caller's own name, API role and tenant. Every token may call it.",
       result: schemas.CALLER,
       handle: ({ caller: { name, role, tenant } }) => ({ name, role, tenant }),
     }),

@@ -71,7 +71,7 @@ export const NEW_LIMITS = Type.Unsafe<UserLimitsInput | null>({
 const SETTABLE = {
   roles: refine(list(NAME), {
     maxItems: USER_LIMITS.rolesMax,
-    description: 'Roles, in the order in which their rules are checked. An empty list stands for the role `default`.',
+    description: 'User roles, in the order in which their ACL entries are checked. An empty list stands for the user role `default`.',
   }),
   disabled: field('boolean', 'A disabled user is disconnected and cannot log in.'),
   clientId: orNull('string', 'The only client id that the user may connect with, or null for any.'),
@@ -150,7 +150,7 @@ export const ACCESS = object({
     object({ role: TEXT, rule: field('integer', 'Position in the role, from 1.'), effect: EFFECT, pattern: TEXT }),
     'The first 100 patterns that match the topic or overlap the filter, in the order of checking.',
   ),
-  notes: list(TEXT, "What else affects a request that the roles allow: a ban, the tenant's state, a prefix or a rule."),
+  notes: list(TEXT, "What else affects a request that the roles allow: a ban, the tenant's state, a prefix or a message rule."),
 })
 
 export const RULES = list(
@@ -159,7 +159,7 @@ export const RULES = list(
     action: choice(['publish', 'subscribe', 'both'], { type: 'string' }),
     topics: list(TEXT, 'Topic filters. %u is the user, %c the client id and %t the tenant.'),
   }),
-  'The first matching rule wins. What no rule allows is denied.',
+  'The first matching entry wins. What no entry allows is denied.',
 )
 export const ROLE = warned({
   tenant: TEXT,

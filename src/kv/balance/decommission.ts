@@ -97,7 +97,7 @@ function objection(cluster: ClusterView, range: RangeView, store: string): strin
   }
   if (!voters.includes(store)) return null
   const others = cluster.stores.filter((view) => view.alive && cluster.stays(view.id) && view.roles.includes(service))
-  if (others.length === 0) return `range "${id}": no other live node has the role "${roleOf(service)}"`
+  if (others.length === 0) return `range "${id}": no other live node has the node role "${roleOf(service)}"`
   const size = cluster.voterCount(range)
   if (!isMajority(others.length, size)) {
     return `range "${id}" needs ${counted(size, 'voter')} without "${store}", but has only ${counted(others.length, 'live node')}`

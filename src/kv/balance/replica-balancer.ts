@@ -148,7 +148,7 @@ function describe(
     'are being decommissioned',
   )
   const misplaced = storesOf(range, 'voter').filter((id) => view.misplaced(id, range.descriptor.service))
-  addPart(misplaced, 'lacks the required role', 'lack the required role')
+  addPart(misplaced, 'lacks the required node role', 'lack the required node role')
   const to = (kind: ReplicaChange['to']) => changes.filter((change) => change.to === kind).map(({ store }) => store)
   const learners = to('learner')
   const coming = learners.filter((id) => goal.includes(id))
@@ -160,7 +160,7 @@ function describe(
       `will be among ${goal.length} voters`,
     )
   const required = learners.filter((id) => !coming.includes(id) && !holds(range, id))
-  addPart(required, 'gets a replica to satisfy the placement rules', 'get replicas to satisfy the placement rules')
+  addPart(required, 'gets a replica to satisfy the balancer policies', 'get replicas to satisfy the balancer policies')
   const promoted = to('voter')
   addPart(promoted, 'has caught up and becomes a voter', 'have caught up and become voters')
   const retired = learners.filter((id) => holds(range, id))

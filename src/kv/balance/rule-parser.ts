@@ -117,5 +117,5 @@ function keyOf(name: string, text: string): Uint8Array {
 }
 
 function refuse(name: string, why: string): never {
-  throw new BrokerError('CONFIG_INVALID', `Invalid balancer rule: "${name}" ${why}`)
+  throw new BrokerError('CONFIG_INVALID', `Invalid balancer policy: "${name}" ${why}`)
 }

@@ -165,5 +165,5 @@ function checkKeySpace(keySpace: string, rules: KeySpaceRules): void {
 }
 
 function refuse(rule: string, why: string): never {
-  throw new BrokerError('CONFIG_INVALID', `Invalid balancer rule: "${rule}" ${why}`)
+  throw new BrokerError('CONFIG_INVALID', `Invalid balancer policy: "${rule}" ${why}`)
 }

@@ -10,7 +10,7 @@ export function preSplitStep(view: ClusterView, range: RangeView): Step | null {
   const key = view.service(range).preSplit.find((candidate) => isInside(range, candidate))
   if (key === undefined || !view.takeRange(range.descriptor.service)) return null
   const isRule = view.rules.services[range.descriptor.service]?.preSplit?.includes(key)
-  const source = isRule ? 'the balancer rule preSplit' : 'the split points plugin'
+  const source = isRule ? 'the balancer policy preSplit' : 'the split points plugin'
   return { action: { type: 'split', key }, reason: `splitting at key ${formatKey(key)}, as ${source} requires` }
 }
 

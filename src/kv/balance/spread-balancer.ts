@@ -17,7 +17,7 @@ export function homeStep(view: ClusterView, range: RangeView): Step | null {
   const home = listed(view.homeOf(service).toSorted())
   const reason =
     service === 'cluster'
-      ? `moving the home copyset to ${home}, for their zones, roles or disk space`
+      ? `moving the home copyset to ${home}, for their zones, node roles or disk space`
       : `moving to the home copyset ${home}`
   const fresh = added.filter((id) => !holds(range, id))
   if (fresh.length === 0) {

@@ -10,8 +10,8 @@ export const CLUSTER_LIMITS = {
   streamsMax: limit('count', 1_000, 20_000, 'Maximum streams of all tenants.'),
   declaredGroupsMax: limit('count', 1_000, 20_000, 'Maximum declared groups of all tenants.'),
   connectorsMax: limit('count', 256, 256, 'Maximum connectors of all tenants.'),
-  ruleTenantsMax: limit('count', 10_000, 20_000, 'Maximum tenants with rules.'),
-  ruleBytesMax: limit('bytes', 4 * MIB, 13 * MIB, 'Maximum stored size of the rules of all tenants.'),
+  ruleTenantsMax: limit('count', 10_000, 20_000, 'Maximum tenants with message rules.'),
+  ruleBytesMax: limit('bytes', 4 * MIB, 13 * MIB, 'Maximum stored size of the message rules of all tenants.'),
 } as const
 
 export type ClusterLimitName = keyof typeof CLUSTER_LIMITS

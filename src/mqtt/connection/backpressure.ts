@@ -16,7 +16,7 @@ const DESCRIPTIONS = {
   'earlier-connection': "The publishes or the will of the client's previous connection have not been routed yet.",
   broadcast: 'A publish waits for a broadcast of its client, or on its topic.',
   'storage-quota': "The tenant's pending writes are large for what is left of a storage quota.",
-  'heavy-publish': 'A publish with rules or many stored copies waits for its turn.',
+  'heavy-publish': 'A publish with message rules or many stored copies waits for its turn.',
   memory: 'The node is short of memory, so large packets take turns.',
   'tenant-writes': 'The tenant has too many pending writes.',
   'client-writes': 'The client has too many pending storage requests.',

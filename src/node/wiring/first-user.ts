@@ -52,7 +52,7 @@ export async function startFirstUser({
 function logChange({ key: { table, tenant, name }, action, isApplied }: FirstUserChange, log: Logger): void {
   if (table === 'roles') {
     if (!isApplied)
-      log.warn({ role: name, tenant }, 'The role of firstUser stays deleted: create it with `flockmq roles`')
+      log.warn({ role: name, tenant }, 'The user role of firstUser stays deleted: create it with `flockmq roles`')
     return
   }
   const fields = { user: name, tenant }

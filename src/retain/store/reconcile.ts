@@ -101,6 +101,6 @@ function expectUsage(pass: Pass, counted: Usage, found: Usage): void {
 export function nameRetained(key: Uint8Array): string {
   if (afterUsageIndex(key) !== null) return 'index of the retained messages'
   const owner = lastValueOwner(tenantOf(key))
-  if (owner !== null) return `value that a rule of tenant ${JSON.stringify(owner)} remembers for "changed"`
+  if (owner !== null) return `value that a message rule of tenant ${JSON.stringify(owner)} remembers for "changed"`
   return `retained message ${JSON.stringify(topicOf(key))} of tenant ${JSON.stringify(tenantOf(key))}`
 }

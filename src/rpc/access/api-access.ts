@@ -105,6 +105,6 @@ export function bearerTokenOf(authorization: string | undefined): string | null 
 /** Throws NOT_AUTHORIZED unless the caller's role includes `required`. */
 export function checkRole({ name, role }: ApiCaller, required: ApiRole): void {
   if (includesRole(role, required)) return
-  const message = `This operation requires the role "${required}", but the token "${name}" has the role "${role}"`
+  const message = `This operation requires the API role "${required}", but the token "${name}" has the role "${role}"`
   throw new BrokerError('NOT_AUTHORIZED', message)
 }

@@ -25,7 +25,7 @@ test('two of five nodes crash: the others stay in the balancer, and no command d
     )
     await until(async () =>
       expect((await first.run('status')).stdout).toContain(
-        'tolerates  1 node failure, limited by cluster-1, dist-1, inbox-1, retain-1',
+        'tolerates  1 node failure, limited by the replicas of settings, routes, sessions and queues, retained messages',
       ),
     )
 

@@ -53,7 +53,7 @@ test('a role can use the routes that require it or a lower role', async () => {
     expect((await get('/metrics', as(caller))).status).toBe(200)
   }
   expect((await get('/api/v1/operate', as(tokens[0]!))).detail).toBe(
-    'This operation requires the role "operate", but the token "read" has the role "read"',
+    'This operation requires the API role "operate", but the token "read" has the role "read"',
   )
 })
 

@@ -89,8 +89,8 @@ test('a backup of a tenant without data fails', async () => {
 test('a publish reports what the rules did, and a disabled rule keeps its counters', async () => {
   const noise = { name: 'noise', filter: 'noise', drop: true }
   await call('PUT', '/rules', { rules: [noise, { name: 'move', filter: 'old', set: { topic: 'new' } }] })
-  expect(await publish('noise')).toMatchObject({ reasonCode: 16, note: 'Rule "noise" dropped the message.' })
-  expect(await publish('old')).toMatchObject({ note: 'The rules moved the message to "new".' })
+  expect(await publish('noise')).toMatchObject({ reasonCode: 16, note: 'Message rule "noise" dropped the message.' })
+  expect(await publish('old')).toMatchObject({ note: 'The message rules moved the message to "new".' })
   expect(await publish('other')).not.toHaveProperty('note')
   const droppedAfter = async (change: object) => {
     await call('PUT', '/rules/noise', { ...noise, ...change })
@@ -127,7 +127,7 @@ test('a purge of a queue, a stream or dead letters deletes only what was counted
   const arrive = async (count: number) => {
     for (let i = 0; i < count; i++) await Promise.all([publish('jobs/all'), publish('bad')])
   }
-  expect((await publish('bad')).note).toBe('Rule "fail" failed, so the message is a dead letter.')
+  expect((await publish('bad')).note).toBe('Message rule "fail" failed, so the message is a dead letter.')
   await arrive(2)
   const [queue, letters] = [await call('GET', '/queues/worker'), await call('GET', '/rules/fail/dead-letters')]
   const to = endOfStored(await call('GET', '/streams/jobs'))!

@@ -75,7 +75,7 @@ function routeSection(tag: string, routes: readonly Route[]): string[] {
       const variants = [route, ...routes.filter((other) => isTenantVariant(other, route))]
       return [variants.map(({ name }) => `\`${name}\``).join(', '), route.role, route.description]
     })
-  return [`### ${tag[0]!.toUpperCase()}${tag.slice(1)}`, markdownTable(['Route', 'Role', 'Description'], rows)]
+  return [`### ${tag[0]!.toUpperCase()}${tag.slice(1)}`, markdownTable(['Route', 'API role', 'Description'], rows)]
 }
 
 test('the error and route tables of the manual are current', async () => {

@@ -112,7 +112,7 @@ test('the documentation marks the routes that need a cluster-wide token', async 
     ].sort(),
   )
   const page = await (await fetch(`${broker.api}/api/docs`)).text()
-  expect(page.split('Needs the role admin and a cluster-wide token.')).toHaveLength(
+  expect(page.split('Needs the API role admin and a cluster-wide token.')).toHaveLength(
     SETTINGS.length + CONNECTORS.length + LIFE_CYCLE.length + 1,
   )
 })

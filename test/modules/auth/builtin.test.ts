@@ -207,7 +207,7 @@ test('an invalid user or role is refused with its cause, and a password is never
   expect(() => encodeUser({ ...ALICE, name: 'a\nb' })).toThrow('without control characters')
   expect(() => encodeUser({ ...ALICE, tenant: 'a/b' })).toThrow('not a valid tenant name')
   expect(() => encodeRole({ tenant: 'acme', name: 'r', rules: [deny('a/#/b')] })).toThrow(
-    'Invalid rule 1 of role "r": topic pattern "a/#/b" is not a valid topic filter',
+    'Invalid ACL entry 1 of role "r": topic pattern "a/#/b" is not a valid topic filter',
   )
 })
 

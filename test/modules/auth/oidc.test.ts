@@ -121,7 +121,7 @@ describe('signing in', () => {
     expect(await signIn('carol')).toMatchObject({
       status: 403,
       detail: expect.stringContaining(
-        '"oidc:carol" has no role in FlockMQ: no value of the claim "realm_access.roles"',
+        '"oidc:carol" has no API role in FlockMQ: no value of the claim "realm_access.roles"',
       ),
     })
     expect((await signIn('nobody')).detail).toBe('The provider refused the sign-in: access_denied (No such account)')

@@ -108,7 +108,7 @@ test('config check names the role of a bare token, and that providers have separ
     machine: { hostName: 'n', memoryBytes: 2 ** 32, cores: 2 },
   })
   expect(findAccessNotes(config, 'token').slice(-2)).toEqual([
-    expect.stringContaining('a token without "groups" has the role "default"'),
+    expect.stringContaining('a token without "groups" has the user role "default"'),
     expect.stringContaining('the users of builtin, jwt are different users'),
   ])
 })

@@ -198,8 +198,8 @@ test('stray characters in users and ACL files are kept and reported', () => {
   const yaml = 'users: [{ name: "a " }]\nacl: { rules: [{ deny: both, client: " c", topics: ["d/%c ", ok] }] }'
   expect(fileWarnings(parseUsersFile(yaml, 'users.yml'))).toEqual([
     'user name "a " ends with a space',
-    'rule 1: name " c" begins with a space',
-    'rule 1: topic "d/%c " ends with a space',
+    'ACL entry 1: name " c" begins with a space',
+    'ACL entry 1: topic "d/%c " ends with a space',
   ])
   expect(fileWarnings(parseAclFile('user "a"\ntopic deny door\u200b\ntopic read ok\n', 'acl'))).toEqual([
     expect.stringContaining('quotation mark'),

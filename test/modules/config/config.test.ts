@@ -193,7 +193,7 @@ const mistakes: [string, Given, string][] = [
   [
     'a node without stateful roles or seeds',
     { set: ['node.roles=mqtt,api'] },
-    'node.roles: a node without any of dist, inbox, retain cannot bootstrap a cluster; set cluster.seeds to nodes that have these roles',
+    'node.roles: a node without any of dist, inbox, retain cannot bootstrap a cluster; set cluster.seeds to nodes that have these node roles',
   ],
   [
     'a tag',

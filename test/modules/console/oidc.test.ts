@@ -94,7 +94,7 @@ test('people sign in and out with OpenID Connect behind a load balancer', async 
     await until(async () => expect((await send(node, '/api/v1/whoami', robot)).status).toBe(200))
 
   await signIn('carol')
-  await page.getByRole('alert').getByText('"oidc:carol" has no role').waitFor()
+  await page.getByRole('alert').getByText('"oidc:carol" has no API role').waitFor()
   await signIn('alice')
   await heading.waitFor()
   await page.getByText('oidc:alice@example.com').waitFor()

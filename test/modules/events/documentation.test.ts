@@ -121,11 +121,11 @@ const DROPS_ALLOWED_BY: Record<DropReason, string> = {
   rate: 'a rate limit or quota. The publish was not acknowledged',
   overload: 'QoS 0, or a plugin with `acknowledges: false`',
   undeliverable: 'a closed feature gate',
-  loop: "a connector's rules",
-  'no-rule': "a connector's rules",
+  loop: "a connector's mappings",
+  'no-rule': "a connector's mappings",
   'invalid-topic': 'QoS 0. Any other publish is refused, and not acknowledged',
-  'rule-refused': 'a rule',
-  'rule-dropped': 'a rule',
+  'rule-refused': 'a message rule',
+  'rule-dropped': 'a message rule',
 }
 
 /** Each drop reason is described by the comment next to it in the catalogue. */

@@ -10,25 +10,25 @@ function forecastOf(topic: string, ...rules: object[]): string[] {
 
 test("follows the manual's example", () => {
   expect(forecastOf('old/a/b/data', ...EXAMPLE)).toEqual([
-    'Rule "legacy" moves messages on old/a/b/data to site/b/a/state.',
-    'Rule "stamp" changes messages on site/b/a/state.',
-    'Rule "valid" may move messages on site/b/a/state to invalid/site/b/a/state.',
-    'Rule "hot" may copy messages on site/b/a/state to alerts/a.',
-    'Rule "changes" may copy messages on site/b/a/state to changes/site/b/a/state.',
+    'Message rule "legacy" moves messages on old/a/b/data to site/b/a/state.',
+    'Message rule "stamp" changes messages on site/b/a/state.',
+    'Message rule "valid" may move messages on site/b/a/state to invalid/site/b/a/state.',
+    'Message rule "hot" may copy messages on site/b/a/state to alerts/a.',
+    'Message rule "changes" may copy messages on site/b/a/state to changes/site/b/a/state.',
     ...['site/b/a/state?', 'invalid/site/b/a/state?', 'alerts/a?', 'changes/site/b/a/state?'],
   ])
 })
 
 const UNLISTED = 'a topic that depends on the message, whose receivers are not listed.'
 test.each([
-  [{ drop: true }, ['Rule "r0" drops messages on a/b.']],
+  [{ drop: true }, ['Message rule "r0" drops messages on a/b.']],
   [{ drop: true, enabled: false }, ['a/b']],
   [{ drop: true, when: 'topic == "a/c"' }, ['a/b']],
-  [{ drop: true, when: 'user == ""' }, ['Rule "r0" may drop messages on a/b.', 'a/b?']],
-  [{ require: 'topic == "a/c"' }, ['Rule "r0" refuses messages on a/b.']],
-  [{ set: { topic: '{topic[5]}' } }, ['Rule "r0" refuses messages on a/b.']],
-  [{ set: { topic: 'x{clientId}' } }, [`Rule "r0" moves messages on a/b to ${UNLISTED}`]],
-  [{ forEach: '[1, 2]', publish: { topic: 'x{index}' } }, [`Rule "r0" may copy messages on a/b to ${UNLISTED}`, 'a/b']],
+  [{ drop: true, when: 'user == ""' }, ['Message rule "r0" may drop messages on a/b.', 'a/b?']],
+  [{ require: 'topic == "a/c"' }, ['Message rule "r0" refuses messages on a/b.']],
+  [{ set: { topic: '{topic[5]}' } }, ['Message rule "r0" refuses messages on a/b.']],
+  [{ set: { topic: 'x{clientId}' } }, [`Message rule "r0" moves messages on a/b to ${UNLISTED}`]],
+  [{ forEach: '[1, 2]', publish: { topic: 'x{index}' } }, [`Message rule "r0" may copy messages on a/b to ${UNLISTED}`, 'a/b']],
 ])('%j', (rule, expected) => expect(forecastOf('a/b', rule)).toEqual(expected))
 
 test('conditional moves cannot multiply the topics without a bound', () => {

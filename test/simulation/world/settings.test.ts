@@ -69,7 +69,7 @@ test('an inbox range is split once, near the key that a rule names', async () =>
     names: new NodeNames(() => []),
   })
   const cuts: string[] = []
-  it.onLogLine = (line) => void (line.includes('as the balancer rule preSplit requires') && cuts.push(line))
+  it.onLogLine = (line) => void (line.includes('as the balancer policy preSplit requires') && cuts.push(line))
   await it.world.resolve(steering.set('services.inbox.preSplit', Buffer.from('acme\0m').toString('hex')))
   await it.world.run(60_000)
   const starts = ranges.store.ranges().flatMap(({ descriptor: { service, start } }) => {

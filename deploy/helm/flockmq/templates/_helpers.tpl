@@ -85,7 +85,7 @@ The StatefulSets of the release, as a JSON list. The first is the main one, whic
 {{- end -}}
 {{- end -}}
 {{- if and $remaining (not .Values.replicaCount) -}}
-{{- fail (printf "replicaCount must be at least 1, because no other nodes have these roles: %s" (join ", " $remaining)) -}}
+{{- fail (printf "replicaCount must be at least 1, because no other nodes have these node roles: %s" (join ", " $remaining)) -}}
 {{- end -}}
 {{- $main := dict "name" $name "valuesKey" "" "app" "flockmq" "service" (print $name "-nodes") "readyService" (print $name "-ready") -}}
 {{- $_ := set $main "replicas" .Values.replicaCount -}}

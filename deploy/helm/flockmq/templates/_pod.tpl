@@ -55,7 +55,7 @@
 - { name: K8S_CREDENTIALS, value: /etc/flockmq/kubernetes }
 {{- end }}
 {{- if include "flockmq.hidesAddresses" $root }}
-# Makes the node warn of rules on source networks.
+# Makes the node warn of limits on source networks.
 - { name: K8S_EXTERNAL_TRAFFIC_POLICY, value: Cluster }
 {{- end }}
 {{- with $set.roles }}

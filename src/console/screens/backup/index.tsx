@@ -87,8 +87,8 @@ export function BackupScreen(): VNode {
           <ul class="backup-list">
             <li>Persistent sessions, with their subscriptions and queues</li>
             <li>Retained and delayed messages, and the queues of shared subscriptions</li>
-            <li>Users, roles, stored API tokens and bans</li>
-            <li>Tenant settings{isCluster && ', traffic rules and balancer rules'}</li>
+            <li>Users, user roles, stored API tokens and bans</li>
+            <li>Tenant settings{isCluster && ', traffic rules and balancer policies'}</li>
             <li>Connectors with their backlogs</li>
             <li>Streams{withHistory && ' with their messages'}</li>
           </ul>

@@ -108,7 +108,7 @@ function NodeDetails({ node }: { node: ClusterNode }): VNode {
                 ? ['Uptime', formatDuration(vitals.uptimeSeconds * 1000)]
                 : ['Since', <Time key="since" at={node.since} />],
               ['Zone', <Text key="zone" value={node.zone ?? 'None'} />],
-              ['Roles', node.roles.join(', ')],
+              ['Node roles', node.roles.join(', ')],
               ['Ranges', store ? `Leads ${store.leaders} of ${store.replicas}` : UNKNOWN],
               ['Disk', <DiskUsage key="disk" node={node} />],
               ['Gossip address', <Text key="address" mono value={node.address} />],

@@ -165,9 +165,9 @@ function Status({ connector }: { connector: Connector }): VNode {
         />
       </Card>
       {routes.length > 0 && (
-        <Card flush title="Rules">
+        <Card flush title="Mappings">
           <Table
-            label="Rules"
+            label="Mappings"
             rows={routes}
             rowKey={(_, index) => index}
             empty={null}

@@ -103,18 +103,18 @@ function Rules({ option: { key, sentence, max }, ...props }: FieldsProps & { opt
     <Button
       small
       icon="plus"
-      label={`Add rule for ${title.toLowerCase()}`}
+      label={`Add mapping for ${title.toLowerCase()}`}
       disabled={rules.length >= max!}
       onClick={() => setRules([...rules, {}])}
     >
-      Add rule
+      Add mapping
     </Button>
   )
   return (
     <Card title={title} description={sentence} actions={add}>
-      {rules.length === 0 && <span class="muted">No rules.</span>}
+      {rules.length === 0 && <span class="muted">No mappings.</span>}
       {rules.map((_, index) => (
-        <fieldset key={index} class="connectors-rule" aria-label={`${title}, rule ${index + 1}`}>
+        <fieldset key={index} class="connectors-rule" aria-label={`${title}, mapping ${index + 1}`}>
           <div class="connectors-fields">
             {kind.options
               .filter((each) => each.key.startsWith(`${key}.*.`))
@@ -132,7 +132,7 @@ function Rules({ option: { key, sentence, max }, ...props }: FieldsProps & { opt
             small
             variant="ghost"
             icon="trash"
-            label="Remove rule"
+            label="Remove mapping"
             onClick={() => setRules(rules.toSpliced(index, 1))}
           />
         </fieldset>

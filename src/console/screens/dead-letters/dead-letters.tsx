@@ -101,7 +101,7 @@ export function DeadLetters({ tenant, name = '', ...props }: Props): VNode {
       <Button onClick={() => confirmPurge(owner, page.data!)}>Delete all</Button>
     </>
   )
-  const description = `${props.description}${payload ? '' : ' Payloads need the role publish.'}`
+  const description = `${props.description}${payload ? '' : ' Payloads need the API role publish.'}`
   const empty = <Empty icon="ok" title={after === undefined ? 'No dead letters' : 'No further dead letters'} />
   return (
     <Card flush title="Dead letters" description={description} actions={actions}>

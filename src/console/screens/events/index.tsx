@@ -41,7 +41,7 @@ const TYPES: Record<EventType, string> = {
   'unsubscribe.denied': 'Unsubscribe denied',
   'subscribe.failed': 'Subscription failed',
   'publish.denied': 'Publish denied',
-  'publish.refused': 'Publish refused by a rule',
+  'publish.refused': 'Publish refused by a message rule',
   'publish.failed': 'Publish failed',
   'deliver.refused': 'Delivery rejected',
   'deliver.failed': 'Delivery failed',

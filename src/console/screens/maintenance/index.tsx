@@ -175,7 +175,7 @@ export function DecommissionProgress({ node }: { node: ClusterNode }): VNode {
             empty={<Notice tone="ok">All replicas have moved. The node is removed in a few seconds.</Notice>}
             columns={[
               { header: 'Range', cell: ({ range }) => <RangeLink id={range} /> },
-              { header: 'Role', cell: ({ role, leads }) => (leads ? 'leader' : role) },
+              { header: 'Raft role', cell: ({ role, leads }) => (leads ? 'leader' : role) },
               { header: 'Waiting for', cell: ({ waits }) => <Text value={waits} /> },
             ]}
           />

@@ -85,7 +85,7 @@ export function QueuedMessages({ of, total }: { of: QueueKey; total: number | nu
         ),
     },
   ]
-  const description = `Oldest first. A message stays until a consumer acknowledges it.${payload ? '' : ' Payloads need the role publish.'}`
+  const description = `Oldest first. A message stays until a consumer acknowledges it.${payload ? '' : ' Payloads need the API role publish.'}`
   const empty = (
     <Empty icon="ok" title={after === undefined ? 'The queue is empty' : 'No further messages'}>
       Messages wait here while the consumer is offline or slow.

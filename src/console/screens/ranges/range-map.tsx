@@ -1,5 +1,6 @@
 import type { ComponentChildren, VNode } from 'preact'
 import { useRef } from 'preact/hooks'
+import { KEY_SPACE_CONTENTS } from '../../../domain/range-contents.ts'
 import { call, type Result, useLoad } from '../../api/index.ts'
 import { formatBytes, formatClock, formatCompact, formatRate, plural } from '../../format.ts'
 import { href, setQuery, useRoute } from '../../router.ts'
@@ -16,14 +17,9 @@ const CHANGES_MAX = 12
 const NODES_BESIDE_MAX = 3
 /** How long a replica stays highlighted after it has changed. */
 const HIGHLIGHT_MS = 6000
-export const KEY_SPACES: Readonly<Record<string, string>> = {
-  cluster: 'Cluster metadata',
-  dist: 'Subscriptions',
-  inbox: 'Sessions',
-  retain: 'Retained messages',
-  delayed: 'Delayed messages',
-  stream: 'Streams',
-}
+export const KEY_SPACES: Readonly<Record<string, string>> = Object.fromEntries(
+  Object.entries(KEY_SPACE_CONTENTS).map(([name, text]) => [name, text[0]!.toUpperCase() + text.slice(1)]),
+)
 
 /**
  * Shows which nodes hold each range's replicas, and the recent changes to the ranges. `children` are rendered beside

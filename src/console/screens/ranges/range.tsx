@@ -108,7 +108,7 @@ function Replicas({ range, nodes }: { range: Range; nodes: readonly ClusterNode[
         empty={null}
         columns={[
           { header: 'Node', cell: ({ id, node }) => <NodeLink id={id} name={node} /> },
-          { header: 'Role', cell: (replica) => <ReplicaMark range={range} replica={replica} /> },
+          { header: 'Raft role', cell: (replica) => <ReplicaMark range={range} replica={replica} /> },
           { header: 'State', wide: true, cell: ({ note }) => <Text value={note} /> },
           { header: 'Commit index', kind: 'number', wide: true, cell: ({ commit }) => formatCount(commit) },
           { header: 'Applied index', kind: 'number', wide: true, cell: ({ applied }) => formatCount(applied) },

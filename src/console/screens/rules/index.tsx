@@ -63,7 +63,7 @@ function ListPage({ list }: { list: Resource<RuleList> }): VNode {
   )
   const description = 'Rules run in this order. Each sees a message as the earlier ones left it.'
   return (
-    <Page title="Rules" description={description} actions={create}>
+    <Page title="Message rules" description={description} actions={create}>
       <Card flush>
         <Loaded resource={list}>
           {({ rules, unreachable }) => (
@@ -71,7 +71,7 @@ function ListPage({ list }: { list: Resource<RuleList> }): VNode {
               <SilentNodes nodes={unreachable} />
               <div class="rules-list">
                 <Table
-                  label="Rules"
+                  label="Message rules"
                   rows={rules}
                   rowKey={(row) => row.rule.name}
                   columns={columns}

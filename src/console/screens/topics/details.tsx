@@ -194,7 +194,7 @@ function Actions({ level: { topic, hasChildren }, isBranch }: { level: Level; is
       {can('PUT /tenants/{tenant}/rules/{name}') && !topic.startsWith('$') && (
         <a class="button small" href={href(['rules'], { new: 'rule', filter: isBranch ? `${topic}/#` : topic })}>
           <Icon name="plus" />
-          Add a rule
+          Add a message rule
         </a>
       )}
       {canClear && hasChildren && (

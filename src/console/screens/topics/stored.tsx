@@ -43,7 +43,7 @@ export function Stored({
   if (!can('GET /tenants/{tenant}/streams/{name}/messages')) {
     return (
       <Card title="History" description={source}>
-        <p class="muted">Reading stored messages requires the role “publish”.</p>
+        <p class="muted">Reading stored messages requires the API role “publish”.</p>
       </Card>
     )
   }

@@ -37,7 +37,7 @@ const COLUMNS: Column<Match>[] = [
       </a>
     ),
   },
-  { header: 'Rule', cell: ({ rule }) => rule },
+  { header: 'ACL entry', cell: ({ rule }) => rule },
   { header: 'Effect', cell: ({ effect }) => <Effect effect={effect} /> },
   { header: 'Topic filter', cell: ({ pattern }) => <Text mono value={pattern} /> },
 ]
@@ -62,7 +62,7 @@ export function AccessTester(): VNode {
       ) : (
         <Card>
           <Empty icon="key" title="Enter a user and a topic">
-            The result shows the decision and every rule that matches.
+            The result shows the decision and every ACL entry that matches.
           </Empty>
         </Card>
       )}
@@ -161,11 +161,11 @@ function Answer({ user, action, topic, client }: Question): VNode {
           {matches.length > 0 && (
             <Card
               flush
-              title="Matching rules"
+              title="Matching ACL entries"
               description="In the order of checking. The first one that matches a topic decides."
             >
               <Table
-                label="Matching rules"
+                label="Matching ACL entries"
                 rows={matches}
                 rowKey={(_, index) => index}
                 columns={COLUMNS}

@@ -10,7 +10,7 @@ import { Users } from './users.tsx'
 
 const VIEWS = [
   { id: '', label: 'Users', View: Users, needs: 'GET /tenants/{tenant}/users' },
-  { id: 'roles', label: 'Roles', View: Roles, needs: 'GET /tenants/{tenant}/roles' },
+  { id: 'roles', label: 'User roles', View: Roles, needs: 'GET /tenants/{tenant}/roles' },
   { id: 'access', label: 'Test access', View: AccessTester, needs: 'GET /tenants/{tenant}/users/{name}/access' },
   { id: 'bans', label: 'Bans', View: Bans, needs: 'GET /tenants/{tenant}/bans' },
   { id: 'tokens', label: 'API tokens', View: Tokens, needs: 'GET /tenants/{tenant}/tokens' },

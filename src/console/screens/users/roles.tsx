@@ -54,7 +54,7 @@ export function Roles(): VNode {
       ),
     },
     {
-      header: 'Rules',
+      header: 'ACL entries',
       cell: (role) => (
         <>
           <RuleList rules={role.rules} />
@@ -116,7 +116,7 @@ export function Roles(): VNode {
               }
             />
             <Pager rows={roles} next={next}>
-              The first matching rule wins. What no rule allows is denied.
+              The first matching entry wins. What no entry allows is denied.
             </Pager>
           </>
         )}
@@ -130,7 +130,7 @@ export function Roles(): VNode {
 
 function RuleList({ rules }: { rules: readonly Rule[] }): VNode {
   const [isComplete, setComplete] = useState(false)
-  if (rules.length === 0) return <span class="muted">No rules: grants nothing</span>
+  if (rules.length === 0) return <span class="muted">No ACL entries: grants nothing</span>
   const max = isComplete ? Number.POSITIVE_INFINITY : LISTED_MAX
   const isCut = rules.length > max || rules.some(({ topics }) => topics.length > max)
   return (
@@ -150,7 +150,7 @@ function RuleList({ rules }: { rules: readonly Rule[] }): VNode {
       ))}
       {isCut && (
         <Button small variant="ghost" onClick={() => setComplete(true)}>
-          Show all of {plural(rules.length, 'rule')}
+          Show all of {plural(rules.length, 'ACL entry', 'ACL entries')}
         </Button>
       )}
     </div>
@@ -167,7 +167,7 @@ function confirmDelete({ tenant, name }: Role): void {
     message:
       name === 'default'
         ? 'The role then allows nothing. It cannot be deleted while a user has it, or has no role.'
-        : 'It cannot be deleted while a user has it. Clients that get it from a token or a certificate lose its rules.',
+        : 'It cannot be deleted while a user has it. Clients that get it from a token or a certificate lose its ACL entries.',
     action: 'Delete role',
     run: () => call('DELETE /tenants/{tenant}/roles/{name}', { params: { tenant, name } }),
     done: 'Role deleted',
@@ -236,11 +236,11 @@ function RoleDialog({ tenant, role, onClose }: { tenant: string; role: Role | nu
         />
       )}
       <p class="muted">
-        The first matching rule wins, and a change also affects connected clients. In a topic filter, <code>%u</code> is
+        The first matching ACL entry wins, and a change also affects connected clients. In a topic filter, <code>%u</code> is
         the user, <code>%c</code> the client id and <code>%t</code> the tenant.
       </p>
       {rules.map((rule, index) => (
-        <fieldset key={index} class="users-rule" aria-label={`Rule ${index + 1}`}>
+        <fieldset key={index} class="users-rule" aria-label={`ACL entry ${index + 1}`}>
           <Select
             label="Effect"
             value={rule.effect}
@@ -258,7 +258,7 @@ function RoleDialog({ tenant, role, onClose }: { tenant: string; role: Role | nu
           />
           <TextField
             label="Topic filters, one per line"
-            errors={new RegExp(`^Invalid rule ${index + 1} of |^"rules\\.${index}\\.`)}
+            errors={new RegExp(`^Invalid ACL entry ${index + 1} of |^"rules\\.${index}\\.`)}
             required
             mono
             holds="patterns"
@@ -280,7 +280,7 @@ function RoleDialog({ tenant, role, onClose }: { tenant: string; role: Role | nu
               small
               variant="ghost"
               icon="trash"
-              label="Remove rule"
+              label="Remove ACL entry"
               onClick={() => setRules(rules.toSpliced(index, 1))}
             />
           </div>
@@ -288,7 +288,7 @@ function RoleDialog({ tenant, role, onClose }: { tenant: string; role: Role | nu
       ))}
       <div>
         <Button small icon="plus" onClick={() => setRules([...rules, NEW_RULE])}>
-          Add rule
+          Add ACL entry
         </Button>
       </div>
       <LimitFields value={limits} onChange={(limits) => setDraft({ ...draft, limits })} />

@@ -37,7 +37,7 @@ const ROLES: Readonly<Record<Role, string>> = {
 
 const COLUMNS: Column<Token>[] = [
   { header: 'Name', cell: ({ name }) => <Text mono value={name} /> },
-  { header: 'Role', cell: ({ role }) => <Badge tone={role === 'admin' ? 'info' : 'neutral'}>{role}</Badge> },
+  { header: 'API role', cell: ({ role }) => <Badge tone={role === 'admin' ? 'info' : 'neutral'}>{role}</Badge> },
   {
     header: 'Tenant',
     cell: ({ tenant }) => (tenant === null ? <span class="muted">All</span> : <Text value={tenant} />),
@@ -177,7 +177,7 @@ function TokenDialog({
         onChange={setName}
       />
       <Select
-        label="Role"
+        label="API role"
         errors={/"role"|the role/}
         hint={ROLES[role]}
         value={role}

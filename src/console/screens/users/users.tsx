@@ -60,7 +60,7 @@ export function Users(): VNode {
       cell: (user) => (user.disabled ? <Badge tone="warn">Disabled</Badge> : <Badge tone="ok">Enabled</Badge>),
     },
     {
-      header: 'Roles',
+      header: 'User roles',
       wide: true,
       cell: ({ roles }) => (
         <div class="row">
@@ -356,7 +356,7 @@ function RolePicker({
         {({ roles: offered, next }) => (
           <>
             <Select
-              label="Roles"
+              label="User roles"
               value=""
               onChange={(role) => role !== '' && onChange([...roles, role])}
               options={[
@@ -366,7 +366,7 @@ function RolePicker({
               hint={
                 roles.length === 0
                   ? 'Without a role, the role “default” applies.'
-                  : 'Their rules are checked in this order.'
+                  : 'Their ACL entries are checked in this order.'
               }
             />
             {(next !== null || prefix !== '') && (

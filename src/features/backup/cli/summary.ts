@@ -56,7 +56,7 @@ export function formatContents(header: BackupHeader, contents: BackupContents): 
     name,
   ])
   const rest = moreTokens === 0 ? '' : `and ${moreTokens} more, none with more access than the last\n`
-  return `${scope}\n${formatTable([['ROLE', 'SCOPE', 'TOKEN'], ...rows])}${rest}`
+  return `${scope}\n${formatTable([['API ROLE', 'SCOPE', 'TOKEN'], ...rows])}${rest}`
 }
 
 export function isSalvaged({ source }: BackupHeader): boolean {

@@ -32,7 +32,7 @@ function reportOf({ types }: RecordFormat) {
     ),
     configuredRows: list(
       CONFIGURED_ROW,
-      'If the batch is empty: the role and the first user that the configuration created, while they are unchanged.',
+      'If the batch is empty: the user role and the first user that the configuration created, while they are unchanged.',
     ),
   })
 }

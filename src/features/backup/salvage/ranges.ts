@@ -97,7 +97,7 @@ export function lastWriteMs(ranges: readonly VerifiedRange[]): number {
 export async function readMetadata(copy: Copy): Promise<MetaState> {
   const { scratch, findings } = copy
   const countedBy = (key: Uint8Array): string | null => {
-    if (equalKeys(key, totalsKey)) return 'settings and definitions of rules, connectors and streams'
+    if (equalKeys(key, totalsKey)) return 'settings and definitions of message rules, connectors and streams'
     const table = ACCESS_TABLES.find(([name]) => equalKeys(key, countKey(name)))
     return table === undefined ? null : `${table[1]}s`
   }

@@ -41,7 +41,7 @@ export function settingsStage(declared: readonly SettingBackup[]): BackupStage {
     name: 'setting',
     field: 1,
     schema: backupMessage('Setting'),
-    label: 'settings and rules',
+    label: 'settings and traffic rules',
     describe: ({ section, name }) => sections.get(section)?.describe?.(name) ?? named(`${section} rule`, name),
     problemOf({ section, name, value }) {
       if (!sections.has(section)) return valueProblem(value) ?? 'an unknown section'

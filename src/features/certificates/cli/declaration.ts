@@ -52,7 +52,7 @@ export function declareCerts(program: Command) {
   )
     .argument('<user>', 'NAME or TENANT/NAME; the name is stored as CN')
     .option('--tenant <tenant>', 'tenant, stored as O; with this option, the user name may contain /')
-    .option('--role <name>', 'role, stored as OU')
+    .option('--role <name>', 'user role, stored as OU')
     .option('--ca <file>', 'certificate of the CA', deviceCa)
     .option(...CA_KEY)
     .option(...RSA)

@@ -1,6 +1,7 @@
 import type { Result } from '../../../api-client/client.ts'
 import type { Health } from '../../../cluster/health.ts'
 import { formatAge, formatLine } from '../../../command/table.ts'
+import { contentsOf } from '../../../domain/range-contents.ts'
 
 /** Maximum stored values in the text of `status`. */
 const STORED_SHOWN_MAX = 20
@@ -12,7 +13,7 @@ type FailureTolerance = NonNullable<NodeStatus['tolerance']>
 /** Formats a node's health problems, cluster, failure tolerance, balancing and listeners. */
 export function formatDetails(reasons: Health['reasons'], details: Partial<NodeStatus>): string {
   const { cluster, tolerance, balancing, damage, slowNodes = [], listeners = [] } = details
-  const lines = reasons.map(({ part, message }) => `  ${part}: ${message}`)
+  const lines = reasons.map(({ part, message }) => `  ${formatPart(part)}: ${message}`)
   if (cluster !== undefined) {
     const { name, id, members, alive, stopped = 0 } = cluster
     const counts = `${members} members, ${alive} alive${stopped > 0 ? `, ${stopped} stopped` : ''}`
@@ -47,6 +48,11 @@ export function formatDetails(reasons: Health['reasons'], details: Partial<NodeS
   return lines.map((line) => `${line}\n`).join('')
 }
 
+/** The message about a range names it, because a repair needs its id. Its heading says what the range stores. */
+function formatPart(part: string): string {
+  return part.replace(/^range (\S+)$/, (_, id: string) => contentsOf([id]))
+}
+
 function formatBackup({ lastSuccess, lastAttempt }: NonNullable<NodeStatus['backup']>): string {
   if (lastSuccess !== null)
     return `${formatAge(Math.max(0, Date.now() - Date.parse(lastSuccess)))} ago (${lastSuccess})`
@@ -56,8 +62,8 @@ function formatBackup({ lastSuccess, lastAttempt }: NonNullable<NodeStatus['back
 function formatBalancing({ finished, pendingRanges, pending }: BalancingProgress): string {
   if (finished) return 'finished'
   if (pendingRanges === 0) return 'not finished: waiting for the leaders of some ranges to report their state'
-  const more = pendingRanges > pending.length ? ` and ${pendingRanges - pending.length} more` : ''
-  return `not finished: ${pending.join(', ')}${more}`
+  const more = pendingRanges > pending.length ? ', ...' : ''
+  return `not finished: ${pendingRanges} ${pendingRanges === 1 ? 'range' : 'ranges'} (${contentsOf(pending)}${more})`
 }
 
 function toleranceLines(tolerance: FailureTolerance): string[] {
@@ -71,8 +77,8 @@ function toleranceLines(tolerance: FailureTolerance): string[] {
 
 function formatTolerance({ nodeFailures, limitedBy, rangesWithoutQuorum }: FailureTolerance): string {
   const failures = `${nodeFailures} node ${nodeFailures === 1 ? 'failure' : 'failures'}`
-  const ranges = limitedBy.length === 0 ? '' : ` (${limitedBy.join(', ')})`
-  if (rangesWithoutQuorum === 0) return `${failures}, limited by ${limitedBy.join(', ')}`
+  const ranges = limitedBy.length === 0 ? '' : ` (${contentsOf(limitedBy)})`
+  if (rangesWithoutQuorum === 0) return `${failures}${formatLimit(limitedBy)}`
   return `${failures}: ${rangesWithoutQuorum} ${rangesWithoutQuorum === 1 ? 'range has' : 'ranges have'} no quorum${ranges}`
 }
 
@@ -80,5 +86,9 @@ function formatZones({ count, failures, limitedBy, nodesWithoutZone }: NonNullab
   const tolerated = `${failures} zone ${failures === 1 ? 'failure' : 'failures'}`
   if (nodesWithoutZone.length > 0) return `${tolerated}: node.zone is not set on ${nodesWithoutZone.join(', ')}`
   if (count < 3) return `${tolerated}: the nodes are in ${count === 1 ? '1 zone' : '2 zones'}, and 3 are needed`
-  return `${tolerated} of ${count} zones${limitedBy.length === 0 ? '' : `, limited by ${limitedBy.join(', ')}`}`
+  return `${tolerated} of ${count} zones${formatLimit(limitedBy)}`
+}
+
+function formatLimit(ranges: readonly string[]): string {
+  return ranges.length === 0 ? '' : `, limited by the replicas of ${contentsOf(ranges)}`
 }

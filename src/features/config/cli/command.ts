@@ -47,7 +47,7 @@ export function addConfig(program: Command, finish: Finish) {
   applyCommand.action(async (flags) => finish(await configApply(flags)))
   withNode(config.command('export'))
     .description(
-      "Print the cluster's tenant settings, roles, rules, streams, groups and connectors as a configuration file, with references in place of secrets.",
+      "Print the cluster's tenant settings, user roles, message rules, streams, groups and connectors as a configuration file, with references in place of secrets.",
     )
     .option('--tenant <name>', 'export only this tenant, and the settings for all tenants')
     .option('--json', 'print JSON')

@@ -32,7 +32,7 @@ export function connectorProblems({ connectors }: ConnectorList): ConnectorProbl
 export function formatConnectorProblems(problems: readonly ConnectorProblem[], prefix: string): string {
   const lines = problems.slice(0, LISTED_MAX).map(({ tenant, name, state, backlog, lastError, refusal }) => {
     if (state === 'connected' && refusal)
-      return `${name} of tenant ${tenant}: an inbound rule receives nothing; ${shortened(refusal, ERROR_CHARACTERS_MAX)}`
+      return `${name} of tenant ${tenant}: an inbound mapping receives nothing; ${shortened(refusal, ERROR_CHARACTERS_MAX)}`
     const facts = [
       state === 'paused' || state === 'stalled' ? state : `down (${state})`,
       backlog !== null && `${counted(backlog.messages, 'message')} queued`,

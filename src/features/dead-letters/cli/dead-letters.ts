@@ -72,7 +72,7 @@ export function addDeadLetters(feature: AnyCommand, finish: Finish, options: Dea
   const listing = add('list', 'List the dead letters, and why each failed.', '', '--limit 1 --json')
     .option('--limit <n>', 'maximum number of dead letters, up to 1000', integerBetween(1, 1000), 20)
     .option('--after <sequence>', 'start after this dead letter', integerFrom(0))
-    .option('--no-payload', 'omit the payloads, which need the role publish')
+    .option('--no-payload', 'omit the payloads, which need the API role publish')
   listing.action(async () => finish(await list(targetOf(listing, listing.opts()), listing.opts(), options)))
   const retrying = addEdit('retry', 'Retry dead letters.')
   retrying.action(async () => finish(await retry(targetOf(retrying, retrying.opts()), retrying.opts())))

@@ -226,7 +226,7 @@ export const ALERT_RULES: Record<string, AlertRule> = {
     part: 'connectors',
     when: gauge('connector_inbound_refused'),
     message:
-      'The external system refuses an inbound rule of connector {connector} of tenant {tenant}: `flockmq connectors show {connector} --tenant {tenant}` names its filter or topic',
+      'The external system refuses an inbound mapping of connector {connector} of tenant {tenant}: `flockmq connectors show {connector} --tenant {tenant}` names its filter or topic',
   },
   FlockmqConnectorStalled: {
     part: 'connectors',

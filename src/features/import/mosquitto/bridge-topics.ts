@@ -98,7 +98,7 @@ function convertOutbound(routes: readonly Route[], conversion: Conversion): Rout
     const parent = parentOf(route)
     const added = parent === null ? [route] : [route, { ...route, pattern: parent, from: '' }]
     if (kept.length + added.length > RULES_MAX) {
-      report(route, `a connector has at most ${RULES_MAX} rules`, conversion)
+      report(route, `a connector has at most ${RULES_MAX} mappings`, conversion)
       continue
     }
     // Only the first matching rule applies, so it needs the highest QoS of the lines that match.
@@ -119,7 +119,7 @@ function convertInbound(routes: readonly Route[], conversion: Conversion): Route
     else if (partial !== undefined) {
       report(route, `left out, because it overlaps the topic at ${partial.directive.where}; merge the two`, conversion)
     } else if (kept.length - others.length === RULES_MAX) {
-      report(route, `a connector has at most ${RULES_MAX} rules`, conversion)
+      report(route, `a connector has at most ${RULES_MAX} mappings`, conversion)
     } else {
       for (const narrower of others) {
         route.qos = Math.max(route.qos, narrower.qos)

@@ -254,7 +254,7 @@ class RoleConverter {
     if ((this.#work += work) <= WORK_MAX) return
     throw invalidSource(
       { where: this.#file, name: 'roles' },
-      `combining the roles produces more than ${WORK_MAX} rules`,
+      `combining the roles produces more than ${WORK_MAX} ACL entries`,
     )
   }
 }
@@ -268,7 +268,7 @@ function readGrants(role: Entry, subject: Subject, conversion: Conversion): Gran
     conversion.note(
       'permissive',
       subject,
-      "wildcard subscriptions are now allowed wherever the role's rules grant access",
+      "wildcard subscriptions are now allowed wherever the role's ACL entries grant access",
     )
   const acls = role.list('acls').map((acl) => ({
     type: acl.text('acltype').toLowerCase(),

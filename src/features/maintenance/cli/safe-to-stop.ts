@@ -70,7 +70,7 @@ async function reserve(flags: ShowFlags, checked: StopCheck): Promise<StopCheck>
     const { status } = ((error as Error).cause ?? {}) as Partial<Problem>
     if (status !== 403) throw error
     process.stderr.write(
-      'The stop is not reserved, because the API token lacks the role operate: stop one node at a time\n',
+      'The stop is not reserved, because the API token lacks the API role operate: stop one node at a time\n',
     )
     return checked
   }

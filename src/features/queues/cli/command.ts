@@ -44,7 +44,7 @@ export function addQueues(program: Command, finish: Finish) {
     .description('Show the first messages of a queue, without consuming them.')
     .option('--limit <n>', 'maximum number of messages, up to 1000', integerBetween(1, 1000), 10)
     .option('--after <sequence>', 'start after this message', integerFrom(0))
-    .option('--no-payload', 'omit the payloads, which need the role publish')
+    .option('--no-payload', 'omit the payloads, which need the API role publish')
     .addHelpText('after', examples('flockmq queues peek billing', 'flockmq queues peek billing --limit 1 --json'))
   peekCommand.action(async (queue, flags) => finish(await peek(queue, flags)))
   ofQueue('delete')

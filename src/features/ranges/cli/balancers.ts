@@ -19,7 +19,7 @@ export async function rules(flags: ShowFlags): Promise<number> {
 
 export async function setRule(name: string, value: string, flags: ShowFlags): Promise<number> {
   const rule = await apiRequest(flags, 'PUT /balancers/rules/{name}', {
-    to: 'set a rule',
+    to: 'set a policy',
     params: { name },
     body: { value },
   })
@@ -27,7 +27,7 @@ export async function setRule(name: string, value: string, flags: ShowFlags): Pr
 }
 
 export async function unsetRule(name: string, flags: ShowFlags): Promise<number> {
-  const rule = await apiRequest(flags, 'DELETE /balancers/rules/{name}', { to: 'unset a rule', params: { name } })
+  const rule = await apiRequest(flags, 'DELETE /balancers/rules/{name}', { to: 'unset a policy', params: { name } })
   return show(flags, rule, formatRule)
 }
 
@@ -50,7 +50,7 @@ export function formatRules(found: readonly RuleInfo[]): string {
   const rows = found.map(({ name, value, source, otherwise }) => {
     return [name, value === '' ? '-' : value, source, source === 'set' ? otherwise : '-']
   })
-  return formatTable([['RULE', 'VALUE', 'SOURCE', 'IF UNSET'], ...rows])
+  return formatTable([['POLICY', 'VALUE', 'SOURCE', 'IF UNSET'], ...rows])
 }
 
 function formatRule({ name, value, source }: RuleInfo): string {

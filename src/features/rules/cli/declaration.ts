@@ -17,7 +17,7 @@ export type Flags<Verb extends keyof ReturnType<typeof declareRules>> = FlagsOf<
 
 export function declareRules(program: Command) {
   const parent = topCommand(program, 'rules', 'Messages', 60)
-    .description('Rewrite, check and react to messages inside the broker.')
+    .description('Manage the message rules, which rewrite, check and react to messages inside the broker.')
     .addHelpText(
       'after',
       examples('flockmq rules apply rules.yml', `flockmq rules test -t site/a/state -m '{"temp":31}'`, 'flockmq rules'),

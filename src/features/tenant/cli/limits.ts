@@ -14,7 +14,7 @@ type Change = [name: string, value: string | null]
 /** Adds the `limits` command. */
 export function addLimits(program: Command, finish: Finish): void {
   const command = withNode(topCommand(program, 'limits', 'Tenants and users', 50))
-    .description('Show or change how many streams, groups, connectors and rules all tenants may have together.')
+    .description('Show or change how many streams, groups, connectors and message rules all tenants may have together.')
     .option('--json', 'print JSON')
     .addHelpText('after', examples('flockmq limits', 'flockmq limits set streamsMax=20000'))
     .action(async (flags) => finish(await list(flags)))

@@ -40,7 +40,7 @@ export function startTenantDeletion(parts: NodeParts): TenantDeletion {
     ...featureData(parts),
     {
       ...recordData(records),
-      configured: (tenant: TenantId) => declaredRoles(meta.state, tenant).map((name) => `the role "${name}"`),
+      configured: (tenant: TenantId) => declaredRoles(meta.state, tenant).map((name) => `the user role "${name}"`),
     },
     settingsData(meta, configuredHere),
   ]

@@ -113,7 +113,7 @@ export class DefaultLifting {
     for await (const tenant of dependentTenants(records, this.#meta.state, hasUnstoredUsers, () => sleep(clock, 0))) {
       if (!this.#isWanted(DEFAULT_ROLE_GATE)) return
       if (await storeFormerDefault(records, tenant))
-        log.warn({ tenant }, 'The role "default" keeps its full access: restrict it with `flockmq roles set`')
+        log.warn({ tenant }, 'The user role "default" keeps its full access: restrict it with `flockmq roles set`')
     }
     await finishCheck(this.#meta, DEFAULT_ROLE_GATE)
   }
@@ -148,6 +148,6 @@ export class DefaultLifting {
     const write = { ...encodeRole({ tenant, name, rules: content.rules, limits }), expected: stored.version }
     // After a conflict, another node has done the same, or a command has changed the role.
     if ((await records.write([write])).conflicts.length === 0)
-      log.info({ tenant, role: name }, 'Removed the former default limits of the role for back ends')
+      log.info({ tenant, role: name }, 'Removed the former default limits of the user role for back ends')
   }
 }

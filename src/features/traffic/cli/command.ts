@@ -12,7 +12,7 @@ type TrafficList = Result<'GET /traffic'>
 /** Adds the commands for traffic rules, which assign tenants to nodes. */
 export function addTraffic(program: Command, finish: Finish) {
   const command = withNode(topCommand(program, 'traffic', 'Tenants and users', 60))
-    .description('List or change the rules that assign tenants to nodes.')
+    .description('List or change the traffic rules, which assign tenants to nodes.')
     .option('--json', 'print JSON')
     .option(...WATCH)
     .addHelpText(

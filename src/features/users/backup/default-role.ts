@@ -35,6 +35,6 @@ function warnOfUnstoredUsers({ parts: { format, records }, records: restored, re
   const tenants = [...new Set(afterRoles.flatMap((record) => format.tenantOf(record) ?? []))]
   if (tenants.some((tenant) => records.get({ table: 'roles', tenant, name: DEFAULT_ROLE }) === null))
     report.warn(
-      'In a tenant without the role "default", a JWT or a certificate that names no other role allows nothing. If the backup is from 0.8.0 or earlier, it allowed everything: define that role with `flockmq roles set`',
+      'In a tenant without the user role "default", a JWT or a certificate that names no other role allows nothing. If the backup is from 0.8.0 or earlier, it allowed everything: define that role with `flockmq roles set`',
     )
 }

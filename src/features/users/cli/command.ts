@@ -167,7 +167,7 @@ async function testUser(
   })
   show(flags, result, ({ allowed, reason, matches, notes = [] }) => {
     const rows = matches.map(({ role, rule, effect, pattern }) => [role, String(rule), effect, markStray(pattern)])
-    const table = rows.length > 1 ? formatTable([['ROLE', 'RULE', 'EFFECT', 'PATTERN'], ...rows]) : ''
+    const table = rows.length > 1 ? formatTable([['ROLE', 'ENTRY', 'EFFECT', 'PATTERN'], ...rows]) : ''
     return `${allowed ? 'allowed' : 'denied'}: ${reason}\n${table}${notes.map((note) => formatLine(`note: ${note}`)).join('')}`
   })
   return result.allowed ? EXIT.ok : EXIT.failed

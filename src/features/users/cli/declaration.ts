@@ -23,7 +23,7 @@ export function declareUsers(program: Command) {
     withTenant(users.command(name), 'tenant of the user').addHelpText('after', examples(example))
   const withAccess = (command: TenantCommand) => {
     return command
-      .option('--role <name>', 'role of the user; may be repeated, in the order of precedence', collect)
+      .option('--role <name>', 'user role; may be repeated, in the order of precedence', collect)
       .option('--client-id <id>', "the only client id that the user may connect with, or '' for any")
       .option(...LIMIT)
       .option(...EXACT)

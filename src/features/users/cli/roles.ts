@@ -20,7 +20,7 @@ type RoleInfo = RoleList['roles'][number]
 /** Adds the `flockmq roles` commands, which manage the roles of the built-in auth plugin. */
 export function addRoles(program: Command, finish: Finish) {
   const roles = withPaging(withTenant(topCommand(program, 'roles', 'Tenants and users', 80), 'tenant of the roles'))
-    .description('List or change the roles, which say what users may publish and subscribe to.')
+    .description('List or change the user roles, which say what users may publish and subscribe to.')
     .addHelpText('after', examples('flockmq roles', 'flockmq roles --tenant acme --json'))
   roles.action(async (flags) => finish(await listRoles(flags)))
   const add = (name: string) => withTenant(roles.command(name), 'tenant of the role').argument('<role>', 'role name')
@@ -30,9 +30,9 @@ export function addRoles(program: Command, finish: Finish) {
     .action(async (name, flags) => finish(await showRole(name, flags)))
   const set = add('set')
     .description(
-      'Create a role, replace its rules or change its limits. The first matching rule wins, and the rest is denied.',
+      'Create a role, replace its ACL entries or change its limits. The first matching entry wins, and the rest is denied.',
     )
-    .argument('[rules...]', "each rule as 'allow|deny publish|subscribe|both FILTER'; %u is the user, %c the client id")
+    .argument('[entries...]', "each ACL entry as 'allow|deny publish|subscribe|both FILTER'; %u is the user, %c the client id")
     .option(...LIMIT)
     .option(...EXACT)
     .addHelpText(
@@ -47,7 +47,7 @@ export function addRoles(program: Command, finish: Finish) {
   set.action(async (name, rules, flags) => finish(await setRole(name, rules, flags)))
   add('delete')
     .description('Delete a role that no user has. The default role then allows nothing.')
-    .option('--yes', 'also delete it if users have it; they lose its rules, including those that deny')
+    .option('--yes', 'also delete it if users have it; they lose its ACL entries, including those that deny')
     .addHelpText('after', examples('flockmq roles delete sensor'))
     .action(async (name, flags) => finish(await deleteRole(name, flags)))
   return { list: roles, set }
@@ -73,7 +73,7 @@ async function showRole(name: string, flags: TenantFlags): Promise<number> {
 }
 
 async function setRole(name: string, texts: string[], flags: FlagsOf<typeof addRoles, 'set'>): Promise<number> {
-  if (texts.length === 0 && flags.limits === undefined) throw new CommandError(EXIT.usage, 'Give rules or --limits')
+  if (texts.length === 0 && flags.limits === undefined) throw new CommandError(EXIT.usage, 'Give ACL entries or --limits')
   const rules = texts.map((rule) => parseRule(rule, flags))
   refuseUnlessExact(flags, roleWarnings({ name, rules }, findRefusedInPattern))
   const read = async () => {

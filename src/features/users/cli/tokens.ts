@@ -26,7 +26,7 @@ export function addTokens(program: Command, finish: Finish) {
   const create = withScope(tokens.command('create'), 'restrict the token to this tenant')
     .description('Create an API token and print its secret, which cannot be shown again.')
     .argument('<name>', 'token name')
-    .addOption(new Option('--role <role>', 'what the token may do').choices(API_ROLES).makeOptionMandatory())
+    .addOption(new Option('--role <role>', 'API role: what the token may do').choices(API_ROLES).makeOptionMandatory())
     .option('--expires <seconds>', 'lifetime, such as 90d (default: unlimited)', integerFrom(1))
     .addHelpText(
       'after',

@@ -116,7 +116,7 @@ export class Topics {
   /** Returns why a rule may not write to a well-formed topic, or null if it may. The reason does not quote the topic. */
   writeProblem(tenant: TenantId, topic: string, isBuiltIn = false): string | null {
     const prefix = this.activePrefix(tenant, topic)
-    if (prefix?.kind === 'storing') return `a rule cannot publish to ${prefix.name}`
+    if (prefix?.kind === 'storing') return `a message rule cannot publish to ${prefix.name}`
     if (prefix !== null && !(isBuiltIn && prefix.builtInRules)) return prefix.reason
     if (!this.fitsLimits(tenant, topic, Buffer.byteLength(topic))) return "the topic exceeds the tenant's topic limits"
     if (this.#parts.settings.of(tenant).rejectControlCharacters && hasControlCharacters(topic))

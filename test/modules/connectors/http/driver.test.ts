@@ -244,7 +244,7 @@ test.each([
   [{ headers: ['A: {s3cret}'] }, 'headers.0: is invalid: the template has an unknown placeholder: use'],
   [{ rejectStatuses: [200] }, 'rejectStatuses: must be a list of HTTP statuses'],
   [{ events: { types: ['message.*'] } }, 'events.types.0: must be client.* or one of'],
-  [{ out: [] }, 'out: must have at least one rule'],
+  [{ out: [] }, 'out: must have at least one mapping'],
   [{ tls: { ca: '/ca.pem' } }, 'url: must start with https://'],
 ])('the definition %j is refused', (options, problem) => {
   expect(() => connectorOf(options)).toThrow(problem)

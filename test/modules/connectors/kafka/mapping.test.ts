@@ -7,7 +7,7 @@ const out = [{ filter: '#', topic: 'all' }]
 
 describe('a Kafka definition', () => {
   test.each([
-    [{}, 'out', 'must have at least one rule'],
+    [{}, 'out', 'must have at least one mapping'],
     [{ out, brokers: ['kafka://a:9092'] }, 'brokers.0', 'must be host:port'],
     [{ out, brokers: ['a:0'] }, 'brokers.0', 'must be host:port'],
     [{ out: [{ filter: '#', topic: 'a/b' }] }, 'out.0.topic', '1 to 249 letters'],

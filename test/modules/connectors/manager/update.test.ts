@@ -29,7 +29,7 @@ test.each<[object, object, number, string[]]>([
     ['url, headers changed: the backlog (messages: 20)'],
   ],
   [HOOK, { backlog: { messagesMax: 5, whenFull: 'dropOldest' } }, 20, ['oldest messages are dropped']],
-  [BRIDGE, { out: [{ filter: 'b/#' }] }, 20, ['out changed', 'is still sent by that rule']],
+  [BRIDGE, { out: [{ filter: 'b/#' }] }, 20, ['out changed', 'is still sent by that mapping']],
   [BRIDGE, { out: [{ filter: 'a/#', remotePrefix: 'x/' }] }, 20, ['out changed']],
   [BRIDGE, { clientId: 'other' }, 0, ['another remote session']],
   [BRIDGE, { in: [] }, 0, ['in changed']],

@@ -223,7 +223,7 @@ describe('outbound', () => {
       null,
       null,
       null,
-      rejected('No outbound rule'),
+      rejected('No outbound mapping'),
     ])
     expect(peer.seen('publish')).toMatchObject([
       { topic: 'r/a/1', qos: 0, retain: false },

@@ -373,7 +373,7 @@ test('explains malformed links, empty ranges, texts and a missing role, and show
   expect((await chart.download(/^Single messages/))[1]).toContain(',odd/door,open')
 
   const viewer = await open({ topic: 'odd/air' }, { token: await cluster.createToken('chart-viewer', 'read', 'odd') })
-  await viewer.page.getByText('Charts and stored messages require the role “publish”.').waitFor()
+  await viewer.page.getByText('Charts and stored messages require the API role “publish”.').waitFor()
 })
 
 test('a silent topic with subtopics has its chart', { tags: 'long' }, async () => {

@@ -36,7 +36,7 @@ export function connectorsTests(harness: Harness): void {
     await harness.checkAccessibility(page)
     await page.getByLabel('Headers', { exact: true }).fill('Authorization: Bearer hook-secret\n')
     await click('Test and create')
-    await page.getByRole('table', { name: 'Rules' }).getByText(`${MARKUP}\\u202E/#`).waitFor()
+    await page.getByRole('table', { name: 'Mappings' }).getByText(`${MARKUP}\\u202E/#`).waitFor()
 
     await click('Pause hook')
     await click('Pause connector')
@@ -52,7 +52,7 @@ export function connectorsTests(harness: Harness): void {
     await click('Form')
     expect(await page.getByLabel('Topic filter').inputValue()).toBe('alarms/#')
     await click('Test and save')
-    await page.getByRole('table', { name: 'Rules' }).getByText('alarms/#').waitFor()
+    await page.getByRole('table', { name: 'Mappings' }).getByText('alarms/#').waitFor()
 
     await cluster.api('POST', `${TENANT}/publish`, { topic: 'alarms/fire', payload: 'on', qos: 1 })
     await page.getByRole('main').getByRole('link', { name: 'Connectors' }).click()
@@ -108,7 +108,7 @@ export function connectorsTests(harness: Harness): void {
     await columns.pressSequentially('device: topic[1]\ncelsius: payload.t\n')
     await click('Test and create')
     await click('Create anyway')
-    await page.getByRole('table', { name: 'Rules' }).getByText('readings').waitFor()
+    await page.getByRole('table', { name: 'Mappings' }).getByText('readings').waitFor()
     expect(await cluster.api('GET', `${TENANT}/connectors/db`)).toMatchObject({
       definition: { out: [{ columns: { device: 'topic[1]', celsius: 'payload.t' } }] },
     })

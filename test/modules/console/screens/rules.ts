@@ -7,7 +7,7 @@ import { errorOf, type Harness, MARKUP, untilToast } from '../harness.ts'
 
 const click = (page: Page, name: string) => page.getByRole('button', { name, exact: true }).click()
 const field = (page: Page, label: string) => page.getByLabel(label, { exact: true })
-const listed = (page: Page) => page.getByRole('table', { name: 'Rules' }).getByRole('link').allTextContents()
+const listed = (page: Page) => page.getByRole('table', { name: 'Message rules' }).getByRole('link').allTextContents()
 
 export function rulesTests(harness: Harness): void {
   const { cluster } = harness
@@ -185,7 +185,7 @@ export function rulesTests(harness: Harness): void {
     await page.getByText('A configuration file defines this rule.').waitFor()
     expect(await page.getByRole('button', { name: 'Save rule' }).count()).toBe(0)
     await page.evaluate("location.hash = '/topics?topic=hall/temp'")
-    await page.getByRole('link', { name: 'Add a rule' }).click()
+    await page.getByRole('link', { name: 'Add a message rule' }).click()
     expect(await field(page, 'Topic filter').inputValue()).toBe('hall/temp')
     await until(async () => expect(await field(page, 'Sample payload').inputValue()).toBe('21'))
     await field(page, 'Topic filter').fill('log/+')

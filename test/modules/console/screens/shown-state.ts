@@ -45,7 +45,7 @@ export function shownStateTests(harness: Harness): void {
     await dialog.getByLabel('Payload', { exact: true }).fill(' ')
     await dialog.getByLabel('Retain').check()
     await button(page, 'Publish and clear retained').click()
-    await untilToast(page, /^Rule "noise" dropped the message/)
+    await untilToast(page, /^Message rule "noise" dropped the message/)
   })
 
   test('takes a date without a time as a bound, and purges only the messages that it has counted', async () => {

@@ -325,7 +325,7 @@ describe('the first user of a new cluster', () => {
       expect([await mayPublish('older/users/a'), await mayPublish('newer/users/a')]).toEqual([true, false])
       const { findings } = (await (await api('GET', '/doctor')).json()) as { findings: { message: string }[] }
       expect(findings.map(({ message }) => message)).toContainEqual(
-        expect.stringMatching(/without a role.*0\.8\.0: older\. /),
+        expect.stringMatching(/without a user role.*0\.8\.0: older\. /),
       )
     }))
 
@@ -334,10 +334,10 @@ describe('the first user of a new cluster', () => {
     broker = await startBroker({ ...quiet, api: { insecure: true }, plugins: { auth: 'jwt', authJwt } })
     try {
       const retained: BackupRecord = { type: 'retained', tenant, message: { ...MESSAGE, retain: true } }
-      expect(await run(await fileOf([retained]))).toContain('In a tenant without the role "default"')
+      expect(await run(await fileOf([retained]))).toContain('In a tenant without the user role "default"')
       expect(await (await api('GET', `/tenants/${tenant}/roles/default`)).json()).toMatchObject({ rules: [] })
       const role: BackupRecord = { type: 'row', ...encodeRole({ tenant, name: 'default', rules: [] }) }
-      expect(await run(await fileOf([role, retained]), { onConflict: 'skip' })).not.toContain('without the role')
+      expect(await run(await fileOf([role, retained]), { onConflict: 'skip' })).not.toContain('without the user role')
     } finally {
       await broker.stop()
     }

@@ -145,7 +145,7 @@ test('explain names the rules and follows a move, and a refusal appears with its
     ),
   )
   expect(await flockmq('explain', 'public/muted')).toContain(
-    'Rule "mute" drops messages on public/muted.\nNo receiver was found.\n',
+    'Message rule "mute" drops messages on public/muted.\nNo receiver was found.\n',
   )
   expect(await flockmq('explain', 'public/checked')).toMatch(/"valid" may refuse .*reads-old .*\(some messages\)/s)
   await asked.runUntilOk('settings', 'set', 'default', 'delayedPublish=true')
@@ -154,7 +154,7 @@ test('explain names the rules and follows a move, and a refusal appears with its
   expect(await flockmq('sessions', 'show', 'reads-new')).toMatch(
     /publish.refused +The message does not meet rule "valid" \[topic public\/checked\]/,
   )
-  expect(await flockmq('doctor')).toMatch(/clients: Publishes refused by a rule .* client "reads-new"/)
+  expect(await flockmq('doctor')).toMatch(/clients: Publishes refused by a message rule .* client "reads-new"/)
   await Promise.all([old.endAsync(), current.endAsync()])
 })
 
@@ -164,7 +164,7 @@ test('users test names what stops a publish that the roles allow', async () => {
   expect(code).toBe(0)
   expect(stdout.split('\n').slice(1)).toEqual([
     'note: The client cannot connect, because of a client ban.',
-    'note: Rule "mute" drops messages on public/muted.',
+    'note: Message rule "mute" drops messages on public/muted.',
     '',
   ])
 })

@@ -142,8 +142,8 @@ test('only the file changes a role that it defines, and a role that leaves the f
 })
 
 test.each([
-  [{ roles: [{ name: 'a', rules: ['permit a/#'] }] }, 'roles.0: Invalid rule "permit a/#"'],
-  [{ roles: [{ name: 'a', rules: ['allow both a/#/b'] }] }, 'roles.0: Invalid rule 1 of role "a"'],
+  [{ roles: [{ name: 'a', rules: ['permit a/#'] }] }, 'roles.0: Invalid ACL entry "permit a/#"'],
+  [{ roles: [{ name: 'a', rules: ['allow both a/#/b'] }] }, 'roles.0: Invalid ACL entry 1 of role "a"'],
   [{ roles: [{ rules: [] }] }, 'roles.0: name is required'],
   [
     { roles: [{ name: 'a' }, { name: 'a', tenant: 'default' }] },
@@ -152,7 +152,7 @@ test.each([
   [{ roles: [{ name: 'a', limits: { networks: ['10.0.0.0/99'] } }] }, 'roles.0: Invalid role "a"'],
   [{ roles: { a: { rules: [] } } }, 'must be a list'],
   [{ roles: [{ name: 'a', rules: ['allow both site/*/state'] }] }, 'roles.0.rules: topic'],
-  [{ plugins: { auth: 'builtin' } }, 'gets the role "default", which allows nothing'],
+  [{ plugins: { auth: 'builtin' } }, 'gets the user role "default", which allows nothing'],
 ])('config check reports %j', (content, expected) => {
   const file = temporaryFile()
   writeFileSync(file, stringify(content))

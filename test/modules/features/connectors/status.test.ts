@@ -143,7 +143,7 @@ describe('the status', () => {
       return formatConnectorProblems(connectorProblems({ connectors, silent: [] }), '')
     }
     expect(await problems(lastError.message)).toBe(
-      'hook of tenant acme: an inbound rule receives nothing; refused "old/#"\n',
+      'hook of tenant acme: an inbound mapping receives nothing; refused "old/#"\n',
     )
     expect(await problems(null)).toBe('')
   })

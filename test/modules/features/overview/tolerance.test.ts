@@ -15,7 +15,7 @@ test.each([
   [TOGETHER, 'abcab', 'n1,n2,n3,n4,n5', 'the side with 3 of n1, n2, n3, n4, n5 serves'],
   [ZONED, 'bab', 'b', 'between zones, the side with zone b serves'],
   [ZONED, 'abcab', 'a,b,c', 'the side with 3 of the voters (2 in a, 2 in b, 1 in c) serves'],
-  [APART, 'aaa', '', 'ranges are on different nodes (inbox-2), because their data needs more disks'],
+  [APART, 'aaa', '', 'ranges are on different nodes (sessions and queues), because their data needs more disks'],
 ])('%j with voters in the zones %s', (tolerance, zones, deciders, text) => {
   const { decidedBy, message } = describeSplits(tolerance, votersIn(zones))
   expect(decidedBy.join()).toBe(deciders)
@@ -31,15 +31,27 @@ test('status shows the deciding nodes and the command for two failures', () => {
     twoFailuresCommand: 'flockmq balancers set voters 5',
   }
   expect(formatDetails([], { tolerance }).split('\n')).toEqual([
-    '  tolerates  1 node failure, limited by dist-1',
+    '  tolerates  1 node failure, limited by the replicas of routes',
     '             to tolerate 2 node failures: flockmq balancers set voters 5',
     '  network    In any split in two, the side with 2 of n1, n2, n3 serves all clients',
     '',
   ])
 })
 
+test('status says what ranges store, and names a range only in a problem', () => {
+  const reasons = [{ part: 'range retain-1', message: 'Range retain-1 has no quorum' }]
+  const tolerance = { nodeFailures: 0, limitedBy: ['inbox-1', 'inbox-a1b2c3d4', 'retain-1'], rangesWithoutQuorum: 3 }
+  const balancing = { finished: false, pendingRanges: 2, pending: ['cluster-1', 'stream-1'], notLeading: [] }
+  expect(formatDetails(reasons, { tolerance, balancing }).split('\n')).toEqual([
+    '  retained messages: Range retain-1 has no quorum',
+    '  tolerates  0 node failures: 3 ranges have no quorum (sessions and queues, retained messages)',
+    '  balancing  not finished: 2 ranges (settings, streams)',
+    '',
+  ])
+})
+
 test.each([TOGETHER, ZONED])('$tolerates names the mqtt role only if the voters lack it', (tolerance) => {
-  expect(describeSplits(tolerance, votersIn('abc', false)).message).toContain('if it has a node with the mqtt role')
+  expect(describeSplits(tolerance, votersIn('abc', false)).message).toContain('if it has a node with the node role mqtt')
   expect(describeSplits(tolerance, votersIn('abc')).message).not.toContain('mqtt')
 })
 

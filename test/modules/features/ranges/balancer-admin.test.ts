@@ -118,8 +118,8 @@ test.each([
   ['enabled.merge', 'maybe', /"enabled.merge" is "maybe" and must be true or false/],
   ['enabled.catch-up', 'false', /cannot be disabled/],
   ['services.inbox.mergeBytes', '536870912', /must not be above half of splitBytes/],
-  ['services.moon.voters', '3', /Unknown balancer rule "services.moon.voters"; the rules are enabled.drain, /],
-  ['coolDown', '3', /Unknown balancer rule "coolDown"; the rules are .*coolDownMs/],
+  ['services.moon.voters', '3', /Unknown balancer policy "services.moon.voters"; the policies are enabled.drain, /],
+  ['coolDown', '3', /Unknown balancer policy "coolDown"; the policies are .*coolDownMs/],
 ])('%s = %s is refused before anything is proposed', async (name, value, message) => {
   const { balancerAdmin, written } = world()
   await expect(balancerAdmin.set(name, value)).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
@@ -132,7 +132,7 @@ test('a concurrent change is reported as a conflict', async () => {
   race()
   await expect(balancerAdmin.set('enabled.merge', 'true')).rejects.toMatchObject({
     code: 'CONFLICT',
-    message: 'Cannot change rule "enabled.merge": it has another version',
+    message: 'Cannot change the balancer policy "enabled.merge": it has another version',
   })
 })
 

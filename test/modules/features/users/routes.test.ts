@@ -64,7 +64,7 @@ test('a user logs in with its role until it is disabled, also after an export an
   expect((await call('POST /tenants/acme/users', { name: 'alice' })).status).toBe(409)
   expect(await cli('users', 'test', 'acme/alice', 'publish', 's/alice/t')).toEqual([
     0,
-    'allowed: Rule 2 of role "sensor" allows s/%u/#.\n',
+    'allowed: ACL entry 2 of role "sensor" allows s/%u/#.\n',
   ])
   expect((await cli('users', 'test', 'acme/alice', 'subscribe', 's/alice/t'))[0]).toBe(1)
   const denied = await call('GET /tenants/acme/users/alice/access?action=publish&topic=s/alice/secret')
@@ -91,7 +91,7 @@ test('the access tester says when a subscription is filtered', async () => {
   await cli('roles', 'set', 'default', 'deny both secret/#', 'allow both #', '--tenant', 'part')
   await cli('users', 'add', 'part/u', '--no-password')
   expect((await cli('users', 'test', 'part/u', 'subscribe', '+/a'))[1]).toContain('granted, but receives only')
-  expect((await cli('users', 'test', 'part/u', 'subscribe', 'a/+'))[1]).toContain('Rule 2 of role "default" allows #')
+  expect((await cli('users', 'test', 'part/u', 'subscribe', 'a/+'))[1]).toContain('ACL entry 2 of role "default" allows #')
 })
 
 test('lists are paged', async () => {
@@ -170,10 +170,10 @@ test('the access test decides on a replay as a connection does', async () => {
   await cli('roles', 'set', 'reader', 'deny subscribe $stream/secret/#', 'allow subscribe a/#', '--tenant', 'history')
   await call('POST /tenants/history/users', { name: 'bob', password: 'pw', roles: ['reader'] })
   const outcomeOf = async (filter: string) => (await cli('users', 'test', 'history/bob', 'subscribe', filter))[1]
-  expect(await outcomeOf('$stream/t@-1h/a/1')).toContain('allowed: Rule 2')
-  expect(await outcomeOf('$stream/secret/a/1')).toContain('Rule 1 of role "reader" denies $stream/secret/#')
+  expect(await outcomeOf('$stream/t@-1h/a/1')).toContain('allowed: ACL entry 2')
+  expect(await outcomeOf('$stream/secret/a/1')).toContain('ACL entry 1 of role "reader" denies $stream/secret/#')
   await cli('settings', 'set', 'history', 'streamReplay=false')
-  await until(async () => expect(await outcomeOf('$stream/t@-1h/a/1')).toContain('No rule allows it'))
+  await until(async () => expect(await outcomeOf('$stream/t@-1h/a/1')).toContain('No ACL entry allows it'))
 })
 
 test('gRPC accepts a stored token with its role', async () => {
@@ -195,7 +195,7 @@ test('gRPC accepts a stored token with its role', async () => {
 test('a mistyped name or topic is refused, and is stored and marked with --exact', async () => {
   const typed = (...words: string[]) => cli(...words, '--tenant', 'typed')
   const commands: [string[], string][] = [
-    [['roles', 'set', 'door', 'deny publish door/unlock '], 'rule 1: topic "door/unlock " ends with a space'],
+    [['roles', 'set', 'door', 'deny publish door/unlock '], 'ACL entry 1: topic "door/unlock " ends with a space'],
     [['roles', 'set', '“lock”', 'deny publish a'], 'role name "“lock”" has a quotation mark as part of it'],
     [['bans', 'add', 'client', 'dev1 '], 'client id "dev1 " ends with a space'],
     [['bans', 'add', 'user', 'a\u200b'], 'user name "a\\u{200b}" contains the invisible character U+200B'],
@@ -211,7 +211,7 @@ test('a mistyped name or topic is refused, and is stored and marked with --exact
     expect(await list()).toContain(JSON.stringify(warning))
   }
   await typed('users', 'add', 'u', '--no-password', '--role', 'door')
-  expect((await typed('users', 'test', 'u', 'publish', 'door/unlock '))[1]).toContain('Rule 1 of role "door" denies')
+  expect((await typed('users', 'test', 'u', 'publish', 'door/unlock '))[1]).toContain('ACL entry 1 of role "door" denies')
   expect((await typed('roles', 'set', 'r', 'deny both  a', '--exact'))[1]).toContain('" a"')
   expect((await typed('bans', 'remove', 'client', 'dev1 '))[0]).toBe(0)
   for (const words of [
@@ -290,7 +290,7 @@ test('explain and the trace name the rule that withholds a message, and explain 
   await subscribe('next-door/u', 'slash', '/private/+')
   await subscribe('next-door/u', 'case', 'Private/X', false)
   const explain = async (topic: string, tenant = 'why') => (await cli('explain', topic, '--tenant', tenant))[1]
-  const rule = 'no rule of role "viewer" allows it (allowed: public/#)'
+  const rule = 'no ACL entry of role "viewer" allows it (allowed: public/#)'
   await until(async () => {
     const withheld = [
       ['clean', expect.any(String)],
@@ -304,7 +304,7 @@ test('explain and the trace name the rule that withholds a message, and explain 
   })
   expect(await explain('private/x')).toMatch(/\n# +clean \(withheld\) /)
   expect(await explain('public/secret')).toContain(
-    'withheld from offline: rule 1 of role "viewer" denies public/secret.\n',
+    'withheld from offline: ACL entry 1 of role "viewer" denies public/secret.\n',
   )
   expect(await explain('public/x')).not.toContain('withheld')
 

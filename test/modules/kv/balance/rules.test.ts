@@ -95,7 +95,7 @@ describe('rules as text', () => {
   ]
   test.each(cases)('%s=%s is refused by name', (name, text) => {
     expect(() => rulesFrom([[name, text]])).toThrow(BrokerError)
-    expect(() => rulesFrom([[name, text]])).toThrow(`Invalid balancer rule: "${name}"`)
+    expect(() => rulesFrom([[name, text]])).toThrow(`Invalid balancer policy: "${name}"`)
   })
 })
 

@@ -65,7 +65,7 @@ test('the good items of a list are delivered once, and the bad ones when their r
   const { tenant, connect, seen, letters, retry } = await tenantWith(SPLIT)
   const payload = listOf(readings(10).with(3, { value: 3 }).with(7, { id: 7 }))
   expect(await (await connect()).publish('gateway/g1', payload, { qos: 1 })).toBe(0)
-  const error = 'Rule "split" has failed in publish.topic: item 3 and 1 more: no such field: id'
+  const error = 'Message rule "split" has failed in publish.topic: item 3 and 1 more: no such field: id'
   expect(await letters()).toMatchObject([{ reason: 'rule-failed', error, message: { topic: 'gateway/g1', payload } }])
   expect(await seen()).toEqual([0, 1, 2, 4, 5, 6, 8, 9].map((id) => `sensors/${id} ${id}`))
   expect(tenant.eventsAbout('gateway/g1')).toEqual([])

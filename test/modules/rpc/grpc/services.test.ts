@@ -274,7 +274,7 @@ describe('calls between nodes', () => {
     await expect(a.client.any.listRoutes({})).rejects.toThrow('lost')
     expect(applied).toBe(3)
     draining.add('b').add('c')
-    await expect(a.client.any.match({})).rejects.toThrow('no node with the role dist')
+    await expect(a.client.any.match({})).rejects.toThrow('no node with the node role dist')
   })
 
   test('a node of a release before 0.8.0 is never called, and a node without the service says so', async () => {

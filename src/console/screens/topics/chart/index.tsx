@@ -65,7 +65,7 @@ export function TopicChart(props: ChartProps): VNode {
     <div ref={box}>
       {!mayRead ? (
         <Card title={title}>
-          <p class="muted">Charts and stored messages require the role “publish”.</p>
+          <p class="muted">Charts and stored messages require the API role “publish”.</p>
         </Card>
       ) : history.awaited ? (
         <Card title={title}>
