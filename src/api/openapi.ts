@@ -132,7 +132,8 @@ function operationOf(route: ApiRoute): object {
     'x-role': role,
     ...(clusterWide && {
       'x-over-tenant': true,
-      description: 'Requires a cluster-wide token. A token restricted to one tenant is rejected, whatever its API role.',
+      description:
+        'Requires a cluster-wide token. A token restricted to one tenant is rejected, whatever its API role.',
     }),
     parameters: [...inPath, ...inQuery],
     ...(body === undefined ? {} : { requestBody: bodyOf(body) }),

@@ -25,7 +25,12 @@ export const ROLES_OPTION = {
   sentence:
     'User roles, which say what users may publish and subscribe to. They are stored in the cluster at start-up. Removing one from the file does not delete it.',
   entries: {
-    name: { type: 'string', default: null, required: true, sentence: 'Name of the user role, unique within its tenant.' },
+    name: {
+      type: 'string',
+      default: null,
+      required: true,
+      sentence: 'Name of the user role, unique within its tenant.',
+    },
     tenant: { type: 'string', default: DEFAULT_TENANT, sentence: 'Tenant of the user role.' },
     rules: {
       type: 'list',

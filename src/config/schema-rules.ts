@@ -74,7 +74,8 @@ export const RULES_OPTION = {
   reload: 'always',
   entryName: 'rule',
   max: 10_000,
-  sentence: 'Message rules that change, check or react to messages, in their running order. See docs/applications/rules.md.',
+  sentence:
+    'Message rules that change, check or react to messages, in their running order. See docs/applications/rules.md.',
   entries: {
     ...RULE_OPTIONS,
     tenant: { type: 'string', default: DEFAULT_TENANT, sentence: 'Tenant whose messages the message rule sees.' },

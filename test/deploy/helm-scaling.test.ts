@@ -170,7 +170,9 @@ describe.skipIf(!canRun && !process.env.CI)('scaling the chart (skipped without 
     await succeed('balancers set coolDownMs 1000')
     await settled()
     await until(async () => {
-      expect(await succeed('status')).toMatch(/^ +1 zone failure of 3 zones, limited by the replicas of settings, routes/m)
+      expect(await succeed('status')).toMatch(
+        /^ +1 zone failure of 3 zones, limited by the replicas of settings, routes/m,
+      )
       expect(await metrics()).toMatch(/^flockmq_cluster_tolerated_zone_failures 1$/m)
     })
     await expectService()

@@ -100,7 +100,8 @@ export const JWT_OPTIONS = {
     equalOn: ['mqtt'],
     default: null,
     absent: 'user roles decide what a token allows',
-    sentence: 'Claim that contains the permissions, by topic pattern. In a token that has it, it replaces the user roles.',
+    sentence:
+      'Claim that contains the permissions, by topic pattern. In a token that has it, it replaces the user roles.',
   },
   rolesClaim: {
     type: 'string',

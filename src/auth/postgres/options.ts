@@ -28,7 +28,8 @@ export const AUTH_POSTGRES_OPTIONS = {
   aclQuery: {
     ...QUERY,
     absent: 'a user may do everything in its tenant',
-    sentence: "Query that returns a user's ACL entries (permission, action, topic, qos, retain), or only its allowed topics.",
+    sentence:
+      "Query that returns a user's ACL entries (permission, action, topic, qos, retain), or only its allowed topics.",
   },
   noMatch: {
     type: 'choice',

@@ -54,7 +54,8 @@ export function clientSearchRoutes(
     route('GET /tenants/{tenant}/sessions/{client}/messages', {
       role: 'read',
       tag: 'sessions',
-      summary: 'List the messages queued for a persistent session, oldest first. Payloads require the API role `publish`.',
+      summary:
+        'List the messages queued for a persistent session, oldest first. Payloads require the API role `publish`.',
       query: { ...PAGE, payload: PAYLOAD },
       result: QUEUED_MESSAGES,
       handle: (request) => {

@@ -42,7 +42,10 @@ const APPLIED = object({
 })
 
 const EXPORTED = object({
-  yaml: field('string', 'A configuration file with the tenant settings, user roles, message rules, streams, groups and connectors.'),
+  yaml: field(
+    'string',
+    'A configuration file with the tenant settings, user roles, message rules, streams, groups and connectors.',
+  ),
   variables: strings('The environment variables that stand for secrets in it.'),
   warnings: strings('What the file cannot express.'),
 })

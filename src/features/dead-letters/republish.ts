@@ -36,7 +36,8 @@ export function republisher(
   router: Pick<Router, 'publish'>,
 ): Republisher {
   return async (tenant, { message: stored, qos, retain, failure }) => {
-    if (!matches) throw new BrokerError('CONFLICT', 'This node routes no messages: use one with the node role mqtt or inbox')
+    if (!matches)
+      throw new BrokerError('CONFLICT', 'This node routes no messages: use one with the node role mqtt or inbox')
     const message = { ...stored, qos, retain }
     if (remainingExpirySeconds(message, clock.now()) === 0)
       return events.drop('expired', tenant, message.publisher, message.topic, qos)

@@ -69,7 +69,8 @@ export function queueRoutes(queues: QueueAdmin) {
     route('GET /tenants/{tenant}/queues/{queue}/messages', {
       role: 'read',
       tag,
-      summary: "List a queue's messages, oldest first, without consuming them. Payloads require the API role `publish`.",
+      summary:
+        "List a queue's messages, oldest first, without consuming them. Payloads require the API role `publish`.",
       params: NAME,
       query: { ...KIND, ...PAGE, payload: PAYLOAD },
       result: QUEUED_MESSAGES,

@@ -65,7 +65,10 @@ export class ConfiguredRules implements FeatureConfiguration {
       recordsOrphans: true,
       retriesRefused: true,
       refused: (key, reason) =>
-        log.warn({ tenant: tenantOf(key), reason }, 'Cannot apply the message rules of the configuration file yet: retrying'),
+        log.warn(
+          { tenant: tenantOf(key), reason },
+          'Cannot apply the message rules of the configuration file yet: retrying',
+        ),
     }
     const nodes = (key: string): string[] => Object.keys(this.#declared(key))
     this.#follower = new FileFollower({ ...parts, self: node }, { name: 'rules', nodes, deletes: () => false, target })

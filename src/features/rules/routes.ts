@@ -53,7 +53,8 @@ export function ruleRoutes(admin: RuleAdmin, deadLetters: DeadLetterAdmin, repub
       requires,
       role: 'admin',
       tag,
-      summary: 'Create or replace a message rule. By default, a new rule runs last and an existing one keeps its place.',
+      summary:
+        'Create or replace a message rule. By default, a new rule runs last and an existing one keeps its place.',
       query: PLACEMENT,
       body: RULE_INPUT,
       result: object({ ...SAVED.properties, created: field('boolean') }),

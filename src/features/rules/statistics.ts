@@ -106,7 +106,11 @@ export class RuleStatistics {
       for (const { counters } of rules.values()) for (const name of NAMES) total[name] += counters[COUNTERS[name]]
     }
     const { matched, outputs, errors, warnings, skipped, changed, dropped, setAside, refused } = total
-    sink.counter('flockmq_rule_matches_total', "Messages that matched a message rule's filter, once for each rule", matched)
+    sink.counter(
+      'flockmq_rule_matches_total',
+      "Messages that matched a message rule's filter, once for each rule",
+      matched,
+    )
     for (const [result, count] of Object.entries({ skipped, changed, dropped, set_aside: setAside, refused })) {
       sink.counter('flockmq_rule_results_total', 'What message rules did with the messages that they matched', count, {
         result,

@@ -125,7 +125,8 @@ function accountRoutes(dependencies: UserDependencies) {
     route('GET /tenants/{tenant}/users/{name}/access', {
       role: 'read',
       tag: 'users',
-      summary: 'Test whether a user may publish to a topic or subscribe to a filter, and show the matching ACL entries.',
+      summary:
+        'Test whether a user may publish to a topic or subscribe to a filter, and show the matching ACL entries.',
       query: {
         action: choice(ACCESS_ACTIONS, { type: 'string' }),
         topic: field('string', 'A topic name, or a topic filter for `subscribe`.'),
@@ -275,7 +276,8 @@ function roleRoutes(dependencies: UserDependencies) {
     route('PUT /tenants/{tenant}/roles/{name}', {
       role: 'admin',
       tag: 'roles',
-      summary: 'Create a user role, or replace its ACL entries, its limits or both. This also affects connected clients.',
+      summary:
+        'Create a user role, or replace its ACL entries, its limits or both. This also affects connected clients.',
       body: object(optional({ rules: schemas.RULES, limits: schemas.NEW_LIMITS, version: IF_VERSION })),
       result: schemas.ROLE,
       handle: ({ params, body: { version, ...body }, caller }) =>

@@ -71,7 +71,8 @@ export const NEW_LIMITS = Type.Unsafe<UserLimitsInput | null>({
 const SETTABLE = {
   roles: refine(list(NAME), {
     maxItems: USER_LIMITS.rolesMax,
-    description: 'User roles, in the order in which their ACL entries are checked. An empty list stands for the user role `default`.',
+    description:
+      'User roles, in the order in which their ACL entries are checked. An empty list stands for the user role `default`.',
   }),
   disabled: field('boolean', 'A disabled user is disconnected and cannot log in.'),
   clientId: orNull('string', 'The only client id that the user may connect with, or null for any.'),
@@ -150,7 +151,10 @@ export const ACCESS = object({
     object({ role: TEXT, rule: field('integer', 'Position in the role, from 1.'), effect: EFFECT, pattern: TEXT }),
     'The first 100 patterns that match the topic or overlap the filter, in the order of checking.',
   ),
-  notes: list(TEXT, "What else affects a request that the roles allow: a ban, the tenant's state, a prefix or a message rule."),
+  notes: list(
+    TEXT,
+    "What else affects a request that the roles allow: a ban, the tenant's state, a prefix or a message rule.",
+  ),
 })
 
 export const RULES = list(

@@ -238,7 +238,10 @@ export class ServiceGateway implements StreamRouter {
     if (this.#state === 'stopping') throw new Refusal(status.UNAVAILABLE, STOPPING)
     if (method === undefined) {
       if (this.#state === 'starting') throw new Refusal(status.UNAVAILABLE, 'the node is starting')
-      throw new Refusal(status.UNIMPLEMENTED, `${path.slice(1)} is not served here: check node.roles and the node's version`)
+      throw new Refusal(
+        status.UNIMPLEMENTED,
+        `${path.slice(1)} is not served here: check node.roles and the node's version`,
+      )
     }
     delete headers[CALL_ID]
     if (caller === null) this.#admitNode(stream)

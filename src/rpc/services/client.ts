@@ -146,7 +146,9 @@ export class ClusterServiceClient<Server> implements ServiceClient<Server> {
       ({ id, state, self, version }) => !self && accepting.has(id) && state !== 'dead' && !isTooOld(version),
     )
     if (nodes.length === 0) {
-      throw new NotExecutedError(`Cannot call ${method.name}: no node with the node role ${name} is up and not draining`)
+      throw new NotExecutedError(
+        `Cannot call ${method.name}: no node with the node role ${name} is up and not draining`,
+      )
     }
     const first = random.below(nodes.length)
     return [...nodes.slice(first), ...nodes.slice(0, first)]

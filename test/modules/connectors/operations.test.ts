@@ -57,7 +57,9 @@ test('the backlog is delivered after its filter was changed, and the command say
   const input = JSON.stringify(bridge({ out: [{ filter: 'new/#', remotePrefix: 'site/other/' }] }))
   const env = { FLOCKMQ_API_TOKEN: TOKEN }
   const { stderr } = await runCli(['connectors', 'update', 'out', '--api', local.api], { input, env })
-  expect(stderr).toContain('warning: A message in the backlog (messages: 20) that matches only a removed mapping is still')
+  expect(stderr).toContain(
+    'warning: A message in the backlog (messages: 20) that matches only a removed mapping is still',
+  )
   await call(`${CONNECTORS}/out/resume`, 'POST')
   for (const topic of ['old/t', 'new/t']) await here.publishAsync(topic, 'later', { qos: 1 })
   await until(() => expect(received).toEqual([...expected, 'site/other/new/t later']))

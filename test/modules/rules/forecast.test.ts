@@ -28,7 +28,10 @@ test.each([
   [{ require: 'topic == "a/c"' }, ['Message rule "r0" refuses messages on a/b.']],
   [{ set: { topic: '{topic[5]}' } }, ['Message rule "r0" refuses messages on a/b.']],
   [{ set: { topic: 'x{clientId}' } }, [`Message rule "r0" moves messages on a/b to ${UNLISTED}`]],
-  [{ forEach: '[1, 2]', publish: { topic: 'x{index}' } }, [`Message rule "r0" may copy messages on a/b to ${UNLISTED}`, 'a/b']],
+  [
+    { forEach: '[1, 2]', publish: { topic: 'x{index}' } },
+    [`Message rule "r0" may copy messages on a/b to ${UNLISTED}`, 'a/b'],
+  ],
 ])('%j', (rule, expected) => expect(forecastOf('a/b', rule)).toEqual(expected))
 
 test('conditional moves cannot multiply the topics without a bound', () => {

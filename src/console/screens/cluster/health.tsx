@@ -125,5 +125,7 @@ function toleranceHintOf({ tolerance, nodes, balancing }: Overview): string {
   if (tolerance.nodeFailures > 0) return 'before a range loses its quorum'
   if (isNodeMissing) return 'Restore the missing node before you stop another'
   if (nodes.length < 3) return 'Three nodes tolerate one failure'
-  return balancing.finished ? `Limited by the replicas of ${contentsOf(tolerance.limitedBy.slice(0, 1))}` : 'Replicas are still being added'
+  return balancing.finished
+    ? `Limited by the replicas of ${contentsOf(tolerance.limitedBy.slice(0, 1))}`
+    : 'Replicas are still being added'
 }

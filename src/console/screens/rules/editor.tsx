@@ -34,7 +34,11 @@ export function RulePage({ name, list }: { name: string | null; list: Resource<R
   const entry = list.data?.rules.find(({ rule }) => rule.name === name)
   const title = name === null ? 'New rule' : <Text value={name} />
   return (
-    <Page title={title} back={{ href: href(['rules']), label: 'Message rules' }} actions={entry && <Marks entry={entry} />}>
+    <Page
+      title={title}
+      back={{ href: href(['rules']), label: 'Message rules' }}
+      actions={entry && <Marks entry={entry} />}
+    >
       <Loaded resource={list}>{(data) => <Content name={name} entry={entry} list={data} />}</Loaded>
       {name !== null && (
         <DeadLetters

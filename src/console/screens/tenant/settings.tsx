@@ -120,7 +120,9 @@ export function Settings({ tenant }: { tenant: string | null }): VNode {
                 ['changed', 'Customized'],
               ]}
             />
-            {!can('PUT /settings') && <span class="muted">Changes need a cluster-wide token with the API role “admin”.</span>}
+            {!can('PUT /settings') && (
+              <span class="muted">Changes need a cluster-wide token with the API role “admin”.</span>
+            )}
           </div>
           {Object.entries(GROUPS).map(([group, title]) => {
             const shown = settings.filter((setting) => setting.group === group && isShown(setting))

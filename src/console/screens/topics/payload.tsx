@@ -46,7 +46,11 @@ export function MessageView({ message, origin }: MessageViewProps): VNode {
   ]
   return (
     <>
-      {hasPayload ? <Payload message={message} /> : <p class="muted">Reading payloads requires the API role “publish”.</p>}
+      {hasPayload ? (
+        <Payload message={message} />
+      ) : (
+        <p class="muted">Reading payloads requires the API role “publish”.</p>
+      )}
       <Details
         items={[
           ...(origin ?? published),

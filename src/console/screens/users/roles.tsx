@@ -236,8 +236,8 @@ function RoleDialog({ tenant, role, onClose }: { tenant: string; role: Role | nu
         />
       )}
       <p class="muted">
-        The first matching ACL entry wins, and a change also affects connected clients. In a topic filter, <code>%u</code> is
-        the user, <code>%c</code> the client id and <code>%t</code> the tenant.
+        The first matching ACL entry wins, and a change also affects connected clients. In a topic filter,{' '}
+        <code>%u</code> is the user, <code>%c</code> the client id and <code>%t</code> the tenant.
       </p>
       {rules.map((rule, index) => (
         <fieldset key={index} class="users-rule" aria-label={`ACL entry ${index + 1}`}>

@@ -32,7 +32,10 @@ export function addRoles(program: Command, finish: Finish) {
     .description(
       'Create a role, replace its ACL entries or change its limits. The first matching entry wins, and the rest is denied.',
     )
-    .argument('[entries...]', "each ACL entry as 'allow|deny publish|subscribe|both FILTER'; %u is the user, %c the client id")
+    .argument(
+      '[entries...]',
+      "each ACL entry as 'allow|deny publish|subscribe|both FILTER'; %u is the user, %c the client id",
+    )
     .option(...LIMIT)
     .option(...EXACT)
     .addHelpText(
@@ -73,7 +76,8 @@ async function showRole(name: string, flags: TenantFlags): Promise<number> {
 }
 
 async function setRole(name: string, texts: string[], flags: FlagsOf<typeof addRoles, 'set'>): Promise<number> {
-  if (texts.length === 0 && flags.limits === undefined) throw new CommandError(EXIT.usage, 'Give ACL entries or --limits')
+  if (texts.length === 0 && flags.limits === undefined)
+    throw new CommandError(EXIT.usage, 'Give ACL entries or --limits')
   const rules = texts.map((rule) => parseRule(rule, flags))
   refuseUnlessExact(flags, roleWarnings({ name, rules }, findRefusedInPattern))
   const read = async () => {

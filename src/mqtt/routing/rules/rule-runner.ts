@@ -143,7 +143,9 @@ export class RuleRunner {
 
   collect(sink: MetricSink): void {
     for (const [tenant, totalMs] of this.#totalsMs) {
-      sink.counter('flockmq_rule_seconds_total', "Time spent evaluating a tenant's message rules", totalMs / 1_000, { tenant })
+      sink.counter('flockmq_rule_seconds_total', "Time spent evaluating a tenant's message rules", totalMs / 1_000, {
+        tenant,
+      })
     }
   }
 

@@ -51,7 +51,9 @@ test('status says what ranges store, and names a range only in a problem', () =>
 })
 
 test.each([TOGETHER, ZONED])('$tolerates names the mqtt role only if the voters lack it', (tolerance) => {
-  expect(describeSplits(tolerance, votersIn('abc', false)).message).toContain('if it has a node with the node role mqtt')
+  expect(describeSplits(tolerance, votersIn('abc', false)).message).toContain(
+    'if it has a node with the node role mqtt',
+  )
   expect(describeSplits(tolerance, votersIn('abc')).message).not.toContain('mqtt')
 })
 

@@ -221,7 +221,9 @@ test('warnings are returned on saving, shown in a test, and counted without the 
   const path = '/tenants/default/rules'
   const rule = { name: 'hot', filter: 'w/#', when: "payload.t > '37'", publish: { topic: '$delayed/5/{topic[1:]}' } }
   const saved = await call('PUT', path, { rules: [rule] })
-  expect(saved.body.warnings).toEqual([expect.stringContaining('Rule "hot", publish.topic: a message rule cannot publish to')])
+  expect(saved.body.warnings).toEqual([
+    expect.stringContaining('Rule "hot", publish.topic: a message rule cannot publish to'),
+  ])
   const message = { topic: 'w/1', payload: '{"t":"100.5"}' }
   const { steps } = (await call('POST', '/tenants/default/rule-tests', { message })).body
   expect(steps).toMatchObject([{ result: 'skipped', warnings: [{ field: 'publish.topic' }, { field: 'when' }] }])

@@ -134,7 +134,9 @@ test('a token works only with its exact secret, and until it expires', async () 
 test("a token cannot exceed its creator's role or pass for a configured one", async () => {
   const { tokens } = setUp()
   const request = { tenant: null, name: 'ci', role: 'admin' } as const
-  await expect(tokens.create(request, { ...ANONYMOUS, role: 'operate' })).rejects.toThrow('requires the API role "admin"')
+  await expect(tokens.create(request, { ...ANONYMOUS, role: 'operate' })).rejects.toThrow(
+    'requires the API role "admin"',
+  )
   await expect(tokens.create({ ...request, name: 'api.token' }, ANONYMOUS)).rejects.toThrow('Invalid token name')
 })
 

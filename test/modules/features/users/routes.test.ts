@@ -91,7 +91,9 @@ test('the access tester says when a subscription is filtered', async () => {
   await cli('roles', 'set', 'default', 'deny both secret/#', 'allow both #', '--tenant', 'part')
   await cli('users', 'add', 'part/u', '--no-password')
   expect((await cli('users', 'test', 'part/u', 'subscribe', '+/a'))[1]).toContain('granted, but receives only')
-  expect((await cli('users', 'test', 'part/u', 'subscribe', 'a/+'))[1]).toContain('ACL entry 2 of role "default" allows #')
+  expect((await cli('users', 'test', 'part/u', 'subscribe', 'a/+'))[1]).toContain(
+    'ACL entry 2 of role "default" allows #',
+  )
 })
 
 test('lists are paged', async () => {
@@ -211,7 +213,9 @@ test('a mistyped name or topic is refused, and is stored and marked with --exact
     expect(await list()).toContain(JSON.stringify(warning))
   }
   await typed('users', 'add', 'u', '--no-password', '--role', 'door')
-  expect((await typed('users', 'test', 'u', 'publish', 'door/unlock '))[1]).toContain('ACL entry 1 of role "door" denies')
+  expect((await typed('users', 'test', 'u', 'publish', 'door/unlock '))[1]).toContain(
+    'ACL entry 1 of role "door" denies',
+  )
   expect((await typed('roles', 'set', 'r', 'deny both  a', '--exact'))[1]).toContain('" a"')
   expect((await typed('bans', 'remove', 'client', 'dev1 '))[0]).toBe(0)
   for (const words of [
