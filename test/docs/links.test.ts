@@ -7,6 +7,7 @@ import { brokenLinks } from './links.ts'
 const DIRECTORIES = ['bench', 'conf', 'deploy', 'docs', 'proto', 'src', 'test']
 const FILES = [
   'README.md',
+  'CHANGELOG.md',
   ...DIRECTORIES.flatMap((directory) =>
     readdirSync(directory, { recursive: true, encoding: 'utf8' })
       .filter((path) => path.endsWith('.md'))

@@ -31,6 +31,7 @@ function helpOf(command: AnyCommand): string {
 test.each([
   ['the manual', 500, filesIn('docs')],
   ['the READMEs', 10, ['README.md', ...filesIn('bench', 'test').filter((path) => path.endsWith('README.md'))]],
+  ['the changelog', 10, ['CHANGELOG.md']],
   ['the deployment files', 10, filesIn('conf', 'deploy')],
   ['the source', 300, filesIn('proto', 'src')],
 ])('the commands in %s exist', (_, countMin, paths) => {

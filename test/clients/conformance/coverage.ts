@@ -1,12 +1,10 @@
 import { readdirSync, readFileSync } from 'node:fs'
-import { markdownText } from '../../modules/config/markdown.ts'
 import { OFTEN_FAILED, PAHO, REASONS, STATEMENTS } from './statements.ts'
 
 /** A test of this folder: `[tag] [tag] what it proves`. */
 export interface NamedTest {
   file: string
   title: string
-  result: string
 }
 
 /** Tags of a title: statements, `fails:n`, `paho3:name`. */
@@ -34,7 +32,7 @@ export function listTests(folder: string): NamedTest[] {
   return files.toSorted().flatMap((file) => {
     const source = readFileSync(`${folder}/${file}`, 'utf8')
     const calls = source.matchAll(/\btest(?:\.\w+)?\(\s*(?:'((?:[^'\\]|\\.)*)'|"((?:[^"\\]|\\.)*)"),/g)
-    return [...calls].map(([, single, double]) => ({ file, title: single ?? double!, result: 'passed' }))
+    return [...calls].map(([, single, double]) => ({ file, title: single ?? double! }))
   })
 }
 
@@ -44,12 +42,8 @@ export function render(tests: readonly NamedTest[]): string {
     INTRODUCTION,
     summary(tests),
     ...[...new Set(Object.values(REASONS))].map(untestedItem),
-    '\n## Tests\n',
-    LEGEND,
-    ...[...new Set(tests.map(({ file }) => file))].flatMap((file) => [
-      `\n### ${file.replace('.test.ts', '')}\n`,
-      ...tests.filter((test) => test.file === file).map(testItem),
-    ]),
+    '',
+    TITLES,
     '',
   ].join('\n')
 }
@@ -57,14 +51,7 @@ export function render(tests: readonly NamedTest[]): string {
 const INTRODUCTION = `# MQTT conformance
 
 FlockMQ supports MQTT 3.1, 3.1.1 and 5.0. This page says what FlockMQ does where the specification leaves a choice, and where it can depart from it.
-It then lists each test with the ids of the normative statements that it checks, which are the numbered requirements of the specification.
-The project wrote these tests itself; they are not a certification.
-
-The tests in \`test/clients/conformance\` send raw packets to a complete broker over TCP and WebSocket, and validate every
-packet that comes back. Their client shares no code with the broker. To check the tests themselves, a list of one-line
-bugs is planted in a copy of the broker, and each must make a named test fail.
-
-\`npm run conformance:table\` runs the suite and regenerates this page. \`npm run conformance:mutations\` plants the bugs, which takes several minutes.
+The project wrote its conformance tests itself, so they are not a certification.
 
 ## Where the specification leaves a choice
 
@@ -96,32 +83,21 @@ FlockMQ departs from the specification in these cases.
 The [exceptions to the guarantees](../start/exceptions.md) list what else can happen when a node fails.
 
 ## Coverage
+
+The tests send raw packets to a complete broker over TCP and WebSocket, with a client that shares no code with it. \`npm run conformance:mutations\` checks the tests themselves: it plants one-line bugs, each of which must make a named test fail.
 `
 
-const LEGEND = `A statement without a version has the same id in MQTT 5.0 and 3.1.1.
-The tests in bold cover ${OFTEN_FAILED.length} common broker mistakes. The tests also cover ${PAHO.paho5.length} scenarios of Eclipse Paho's interoperability suite for 5.0, and ${PAHO.paho3.length} for 3.1.1.
-\`test/clients/conformance/statements.ts\` lists the mistakes and scenarios, and each test's title in the source names those that it covers.`
+const TITLES = `The tests also cover ${OFTEN_FAILED.length} common broker mistakes, ${PAHO.paho5.length} scenarios of Eclipse Paho's interoperability suite for 5.0, and ${PAHO.paho3.length} for 3.1.1.
+Each test's title names the statements that it checks, so search \`test/clients/conformance\` for an id such as MQTT-3.1.0-1. \`npm run conformance:table\` runs the tests and regenerates this page.`
 
 function summary(tests: readonly NamedTest[]): string {
   const tested = STATEMENTS.filter(({ id }) => !(id in REASONS)).length
   const reasons = STATEMENTS.length - tested
-  const passed = tests.filter(({ result }) => result === 'passed').length
-  return `Of the ${STATEMENTS.length} statements, ${tested} are checked by the ${tests.length} [tests](#tests), of which ${passed} pass. A broker test cannot check the other ${reasons}:\n`
+  return `The specifications have ${STATEMENTS.length} numbered requirements, called *statements*, and ${tests.length} tests check ${tested} of them. A broker test cannot check the other ${reasons}:\n`
 }
 
 function untestedItem(reason: string): string {
   return `- ${statementIds(Object.keys(REASONS).filter((id) => REASONS[id] === reason))}: ${reason}`
-}
-
-function testItem({ title, result }: NamedTest): string {
-  const tags = tagsOf(title)
-  const ids = statementIds(tags)
-  const text = markdownText(plainTitle(title)).replace(/^[#+]/, '\\$&')
-  return [
-    `- ${withPrefix(tags, 'fails:').length > 0 ? `**${text}**` : text}`,
-    ...(ids === '' ? [] : [`(${ids})`]),
-    ...(result === 'passed' ? [] : [result.toUpperCase()]),
-  ].join(' ')
 }
 
 /** Lists the statements among the tags by version, or once if both versions have the same ids. */

@@ -1,5 +1,4 @@
 /** Checks that every normative statement is covered and that docs/reference/conformance.md is current. */
-import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { knownTags, listTests, render, tagsOf } from './coverage.ts'
 import { REASONS, STATEMENTS } from './statements.ts'
@@ -35,11 +34,6 @@ test('test titles are unique and use only known tags', () => {
   expect(titles.filter((title, index) => titles.indexOf(title) !== index)).toEqual([])
 })
 
-test('docs/reference/conformance.md is current: run `npm run conformance:table`', () => {
-  expect(readFileSync('docs/reference/conformance.md', 'utf8')).toBe(render(tests))
-})
-
-test('the page names every statement', () => {
-  const named = new Set(render(tests).match(/MQTT-[\d.]+-\d+/g))
-  expect(STATEMENTS.filter(({ id }) => !named.has(id.replace('v3:', '')))).toEqual([])
+test('docs/reference/conformance.md is current', async () => {
+  await expect(render(tests)).toMatchFileSnapshot('../../../docs/reference/conformance.md')
 })

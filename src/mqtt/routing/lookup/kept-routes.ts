@@ -1,6 +1,7 @@
 /**
  * Delays the removal of a route whose last clean subscriber has left. A client that subscribes for each call, as NestJS
  * does, then finds the route and needs no Raft entry. The routes that expire together share the entries of their removal.
+ * A kept route counts against no quota, but metrics include it, and publishers on other nodes see it as a subscriber.
  */
 
 import { BackgroundTask } from '../../../base/scheduling/background-task.ts'
