@@ -38,14 +38,9 @@ export function listTests(folder: string): NamedTest[] {
 
 /** Renders docs/reference/conformance.md. */
 export function render(tests: readonly NamedTest[]): string {
-  return [
-    INTRODUCTION,
-    summary(tests),
-    ...[...new Set(Object.values(REASONS))].map(untestedItem),
-    '',
-    TITLES,
-    '',
-  ].join('\n')
+  return [INTRODUCTION, summary(tests), ...[...new Set(Object.values(REASONS))].map(untestedItem), '', TITLES, ''].join(
+    '\n',
+  )
 }
 
 const INTRODUCTION = `# MQTT conformance
