@@ -87,7 +87,7 @@ test.skipIf(Network.unavailableReason())(
 )
 
 test('the load-testing page finds a capacity, and its fleet loses nothing in a crash', LONG, async () => {
-  const commands = sectionsOf('load-testing', 'Find the capacity', 'A fleet of devices')
+  const commands = sectionsOf('operations/load-testing', 'Find the capacity', 'A fleet of devices')
     // The page's figures depend on the machine, so the test shortens the search and checks the output itself.
     .replaceAll(/^```text\n[\s\S]*?^```$/gm, '')
     .replace('--target-ms 100', '--target-ms 60000 --rate 20 --max-rate 40')
@@ -100,6 +100,8 @@ test('the load-testing page finds a capacity, and its fleet loses nothing in a c
 
 test('the load-testing page runs a secured fleet', LONG, async () => {
   const terminal = await Terminal.open({ ports: TLS_PORT })
-  const output = await terminal.runPage(sectionsOf('load-testing', 'A secured fleet').replaceAll(' 1000 ', ' 20 '))
+  const output = await terminal.runPage(
+    sectionsOf('operations/load-testing', 'A secured fleet').replaceAll(' 1000 ', ' 20 '),
+  )
   expect(output).toMatch(/^at the end +20 of 20 online$/m)
 })

@@ -11,8 +11,8 @@ function sectionOf(page: string, heading: string): string {
 test.for([
   ['applications/queues', 'Try it'],
   ['operations/console', 'Try it'],
-  ['troubleshooting', 'Try it'],
-  ['troubleshooting', 'The node does not start'],
+  ['repair/troubleshooting', 'Try it'],
+  ['repair/troubleshooting', 'The node does not start'],
 ] as const)('the commands of %s.md under "%s" print what it shows', { tags: ['long'] }, async ([page, heading]) => {
   const terminal = await Terminal.open()
   expect(await terminal.runPage(sectionOf(page, heading))).not.toBe('')

@@ -1,5 +1,8 @@
 /**
- * Decides which tenants get a ceiling on one node, and how high it is. It is pure. docs/operations/monitoring.md has the rule in words.
+ * Decides which tenants get a ceiling on one node, and how high it is. It is pure.
+ *
+ * The tenant that stores most gets a ceiling when less than one reserve is spare, and one that stores half as much when half
+ * as much is spare. A queue or stream that reaches its tenant's ceiling stops growing. The ceiling falls with the spare space:
  *
  *     spare space:      threshold ──────────────── half of it ──────────────── 0: the node rejects all writes
  *     ceiling:          the largest queue ───────► 0

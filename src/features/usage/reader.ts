@@ -11,7 +11,7 @@ export interface AccountDay extends Account {
   totals: Totals
 }
 
-/** A row of a bill. docs/operations/tenant-service.md#usage-for-a-bill defines the fields. */
+/** A row of a bill. docs/reference/usage.md defines the fields. */
 export type UsageRow = Static<typeof ROW>
 
 /** Reads usage from this node's copy of the table, which needs no quorum. */

@@ -22,16 +22,25 @@ import type { Damage } from '../../kv/engine/damage.ts'
 import type { RepairPort } from '../../kv/store/lifecycle/repair-port.ts'
 import type { NodeContext } from '../../process/context.ts'
 
-/** The kinds of finding, as docs/repair/damage.md describes them, and whether each calls for a new store. */
+/** The kinds of finding, and whether each calls for a new store. */
 const REPLACES_STORE = {
+  /** The database is missing, cannot be opened or written, or has a damaged file. */
   store: true,
+  /** The node read a damaged record. */
   record: true,
+  /** A replica cannot be read, or differs from the majority. */
   replica: true,
+  /** This node ran on old files. */
   rollback: true,
+  /** A quorum of other nodes ran on old files, so this store may hold writes that the cluster has lost. */
   witness: true,
+  /** After two unclean exits in a row, a child process that read the store crashed too. */
   crash: true,
+  /** A small file of the data directory was damaged or outdated, and was rewritten. */
   file: false,
+  /** A worker's directory is damaged, and the worker restarts with an empty one. */
   worker: false,
+  /** A last copy has lost the named data. */
   lost: false,
 } as const
 

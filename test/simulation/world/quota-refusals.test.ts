@@ -226,7 +226,7 @@ describe('at a quota of retained messages', () => {
     expect((await received()).toSorted()).toEqual(accepted.toSorted())
     expect((await usage()).topics).toBe(accepted.length)
     expect(accepted.length).toBeGreaterThanOrEqual(200)
-    // This is the bound of docs/operations/tenants.md.
+    // This is the bound of docs/reference/limits.md#quotas.
     expect(accepted.length).toBeLessThanOrEqual(200 + 3 * 2 + devices.length)
   })
 

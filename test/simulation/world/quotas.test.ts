@@ -80,7 +80,7 @@ describe('stored bytes', () => {
     const codes = (await resolve(Promise.all(sent))).map(({ code }) => code)
     expect(new Set(codes)).toEqual(new Set([0, 0x97]))
     expect(streamBytes(tenant)).toBeGreaterThan(0.8 * MIB)
-    // This is the bound of docs/operations/tenants.md.
+    // This is the bound of docs/reference/limits.md#quotas.
     expect(streamBytes(tenant)).toBeLessThanOrEqual(1.15 * MIB + (run.nodes - 1) * 20 * run.bytes)
     const stream = partsOf(0).streams.catalog.get(tenant, 's7')!
     const [status] = await resolve(partsOf(0).streams.store.status(stream))

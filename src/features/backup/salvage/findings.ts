@@ -4,7 +4,14 @@ import type { CopyFindings, Loss } from '../../../kv/engine/salvage/contract.ts'
 import { nameRecord } from '../../mend.ts'
 import { META_RANGE, SALVAGED } from './key-spaces.ts'
 
-/** docs/repair/disaster-recovery.md#salvage explains the kinds. All but `damage` make the result incomplete. */
+/**
+ * All kinds but `damage` make the result incomplete.
+ * - `access`: deleted users and tokens, old passwords and old permissions may have returned, and bans may be missing.
+ * - `missing`: records that are known to be lost.
+ * - `uncertain`: records that may be missing or outdated. Deleted ones may have returned.
+ * - `rebuilt`: messages survived, but their session or stream did not.
+ * - `damage`: a fault of a file, which on its own cost no data.
+ */
 export const FINDING_KINDS = ['access', 'missing', 'uncertain', 'rebuilt', 'damage'] as const
 
 export interface Finding {

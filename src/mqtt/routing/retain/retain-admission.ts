@@ -10,7 +10,7 @@ import { type Retain, RetainFull, type RetainStats, retainedBytes } from '../../
 import type { SettingsSource } from '../../../tenant/index.ts'
 
 const TENANTS_MAX = 65_536
-/** A process may exceed a quota by this part, and one message for each client ("Accuracy" in docs/operations/tenants.md). */
+/** A process may exceed a quota by this part, and one message for each client (docs/reference/limits.md#quotas). */
 const EXCESS_PART = THRESHOLD_DEFAULTS.uncheckedQuotaPart
 /** A message that does not fit is refused after this many further reads, even if writes are still in flight. */
 const REREADS_MAX = 2

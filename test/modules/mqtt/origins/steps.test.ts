@@ -285,7 +285,7 @@ describe.concurrent('quotas', () => {
   )
 
   const OVER_RATE: Record<Kind, OverRate> = { ...forAll<OverRate>('waits'), api: 'refused', device: 'refused' }
-  // tenants.md: the inbound rates count what a client, an API, a connector or a program publishes, and so no will.
+  // The inbound rates count what a client, an API, a connector or a program publishes, and so no will.
   rateStep('inboundBytesPerSecondMax', { ...OVER_RATE, will: 'passes' }, false)
   rateStep('retainSetBytesPerSecondMax', OVER_RATE, true)
   rateStep('persistentFanoutBytesPerSecondMax', OVER_RATE, false)
