@@ -10,6 +10,19 @@ import { Terminal } from './run-page.ts'
 
 const RUN_MS_MAX = 600_000
 
+/** Returns the page, with each section followed by the section of the same heading in the file of further checks. */
+function pageWithChecks(): string {
+  const sectionsOf = (path: string) => readFileSync(path, 'utf8').split(/^(?=## )/m)
+  const page = sectionsOf('docs/operations/tenant-service.md')
+  for (const checks of sectionsOf('test/docs/tenant-service-checks.md').slice(1)) {
+    const heading = checks.slice(0, checks.indexOf('\n') + 1)
+    const index = page.findIndex((section) => section.startsWith(heading))
+    expect(index, heading).not.toBe(-1)
+    page[index] += checks
+  }
+  return page.join('')
+}
+
 test.skipIf(Network.unavailableReason() !== null).each(['bash', 'zsh'])(
   'a customer goes from sign-up to deletion, and leaves nothing to the next (%s)',
   async (shell) => {
@@ -26,7 +39,7 @@ test.skipIf(Network.unavailableReason() !== null).each(['bash', 'zsh'])(
         if (holder !== null) process.kill(holder.pid, 'SIGKILL')
       }
     })
-    const output = await terminal.runPage(readFileSync('docs/operations/tenant-service.md', 'utf8'))
+    const output = await terminal.runPage(pageWithChecks())
     expect(output).not.toMatch(/^(flockmq: warning|curl:|jq:)/m)
   },
   2 * RUN_MS_MAX,

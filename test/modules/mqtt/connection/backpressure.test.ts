@@ -178,6 +178,7 @@ test('publishes that waited for a queue can be held for another reason, while pi
 
 test('the manual lists the reasons in the order of their precedence', () => {
   const manual = readFileSync(new URL('../../../../docs/repair/overload.md', import.meta.url), 'utf8')
-  const rows = manual.split('## Backpressure')[1]!.matchAll(/^\| `([a-z-]+)` \|/gm)
+  const section = manual.split(/^## /m).find((text) => text.startsWith('Backpressure\n'))!
+  const rows = section.matchAll(/^\| `([a-z-]+)` \|/gm)
   expect([...rows].map(([, reason]) => reason)).toEqual(BACKPRESSURE_REASONS)
 })
