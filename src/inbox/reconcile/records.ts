@@ -10,7 +10,7 @@ import { decodeEvicted } from '../groups/store/evicted-members.ts'
 import { GROUP_RECORD, TOMBSTONE_RECORD } from '../groups/store/group-record.ts'
 import { PRESENCE_RECORD } from '../presence/store/presence-record.ts'
 import { decodeMarks } from '../queue/store/dedup.ts'
-import { entriesIn, hasEntry } from '../queue/store/entry-pack.ts'
+import { entriesIn, hasEntry, type StoredEntry } from '../queue/store/entry-pack.ts'
 import { decodeEntry, failureOf, isReleased } from '../queue/store/queue-entry-codec.ts'
 import { QUEUE_RECORD, type QueueState } from '../queue/store/queue-record.ts'
 import { NUMBERS_RECORD } from '../sessions/store/numbers-record.ts'
@@ -30,6 +30,7 @@ import {
   parseStart,
   partStart,
   readU64,
+  sequenceKey,
   sequenceOf,
   type TimerKind,
   timerKey,
@@ -127,6 +128,22 @@ export class Inbox {
     demand(isValidTopicName(decodeWill(value).message.topic), 'The topic of the will is not valid')
   }
 
+  /**
+   * Returns the entries of a row. Lost writes can bring back a pack beside the rows into which it was unpacked. Those
+   * rows are newer, so the pack only supplies the missing entries.
+   * @param highest the sequence number of the preceding row
+   */
+  #entriesOf(key: Buffer, value: Uint8Array, highest: number): readonly StoredEntry[] {
+    const row = sequenceOf(key)
+    const entries = entriesIn(row, value)
+    const isAlone = entries.length === 1 || entries[0]!.sequence > highest
+    if (this.pass.expect(isAlone, 'A queued message is stored both in a pack and on its own')) return entries
+    const keyOf = (sequence: number) => sequenceKey(key.subarray(0, -8), sequence)
+    const missing = entries.filter(({ sequence }) => sequence === row || !this.pass.has(keyOf(sequence)))
+    for (const entry of missing) this.pass.set(keyOf(entry.sequence), Buffer.from(entry.value))
+    return missing
+  }
+
   #addPart(key: Buffer, rest: Buffer, value: Uint8Array): void {
     const { pass, incarnations } = this
     demand(rest.length > 10, 'A storage key in the session store is truncated')
@@ -136,9 +153,9 @@ export class Inbox {
       case PART_ENTRY: {
         demand(name.length === 8, 'The key of a queue entry is malformed')
         const queue = this.records.queue?.incarnation === incarnation ? this.records.queue : null
-        const entries = entriesIn(readU64(name, 0), value)
+        const entries = this.#entriesOf(key, value, parts.highest)
         for (const { sequence, value: entry } of entries) {
-          parts.lowest ||= sequence
+          parts.lowest = Math.min(parts.lowest || sequence, sequence)
           parts.highest = sequence
           if (sequence > (queue?.tail ?? 0)) parts.later++
           if (sequence >= (queue?.head ?? 0)) {

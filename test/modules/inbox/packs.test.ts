@@ -9,6 +9,7 @@ import { reconcileInboxes } from '../../../src/inbox/reconcile/inbox.ts'
 import { readRecord } from '../../../src/inbox/store/records.ts'
 import { ALL_TENANTS, groupInbox, inboxStart, isEntryKey, startOf } from '../../../src/inbox/store/schema.ts'
 import type { Command } from '../../../src/inbox/store/tables.ts'
+import type { Write } from '../../../src/kv/engine/engine.ts'
 import { copiedRows } from '../../../src/kv/engine/scan.ts'
 import { engineReader } from '../../../src/kv/range/boundary.ts'
 import { dryRun } from '../../../src/kv/range/reconcile.ts'
@@ -206,6 +207,24 @@ test('a backup continues in the middle of a pack', () => {
     inside,
   }) as ExportResult
   expect(parts[0]!.entries.map(([sequence]) => sequence)).toEqual(Array.from({ length: 34 }, (_, i) => 7 + i))
+})
+
+test('a pack that damage has brought back beside its unpacked rows is corrected', () => {
+  const { packed } = new Twins()
+  const incarnation = incarnationOf(packed.apply(attach())[0])
+  packed.apply(...Array.from({ length: 16 }, () => ({ ...insert(key, incarnation, 'm', 2), mayPack: true as const })))
+  const [pack] = entryRows(packed)
+  packed.apply({ type: 'received', key, incarnation, connection: '1', sequence: 1 })
+  const before = contentOf(packed)
+  const write = (...writes: readonly Write[]) =>
+    packed.engine.apply({ writes: writes.map((each) => ({ family: 'inbox', write: each })), sync: false })
+  write({ type: 'delete', key: entryRows(packed)[5]!.key }, { type: 'put', ...pack! })
+  const findings: [string, readonly Write[]][] = []
+  const damage = (_: unknown, reason: string, writes: readonly Write[] = []) => findings.push([reason, writes])
+  dryRun(reconcileInboxes, { reader: packed.reader, range: {} }, { damage })
+  expect(findings.map(([reason]) => reason)).toEqual(['A queued message is stored both in a pack and on its own'])
+  write(...findings[0]![1])
+  expect(contentOf(packed)).toBe(before)
 })
 
 test('a damaged pack is reported', () => {
