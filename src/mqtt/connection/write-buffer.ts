@@ -13,9 +13,7 @@ import type { TrafficCounters } from '../metrics/traffic-counters.ts'
 import type { FlushQueue } from './flush-queue.ts'
 import { PayloadWriter, type Piece, type Sink } from './payload-writer.ts'
 
-const SMALL_BYTES = 4096
 const LARGE_BYTES = 65536
-const POOL_MAX = 256
 const COPIES_BYTES = 8192
 /**
  * Once this many writes are queued in the transport, small writes are coalesced, because each has about 160 bytes of
@@ -31,10 +29,12 @@ const SHORT_SHARED_PART = 1 / 16
 /** A pool of buffers of one size. */
 class SlabPool {
   readonly bytes: number
+  readonly #countMax: number
   #free: Buffer[] = []
 
-  constructor(bytes: number) {
+  constructor(bytes: number, countMax: number) {
     this.bytes = bytes
+    this.#countMax = countMax
   }
 
   take(): Buffer {
@@ -42,12 +42,14 @@ class SlabPool {
   }
 
   give(slab: Buffer): void {
-    if (this.#free.length < POOL_MAX) this.#free.push(slab)
+    if (this.#free.length < this.#countMax) this.#free.push(slab)
   }
 }
 
-const small = new SlabPool(SMALL_BYTES)
-const large = new SlabPool(LARGE_BYTES)
+/** In one turn, thousands of connections may each get an acknowledgement or one small message. */
+const tiny = new SlabPool(512, 4096)
+const small = new SlabPool(4096, 256)
+const large = new SlabPool(LARGE_BYTES, 256)
 
 export class WriteBuffer {
   /**
@@ -391,14 +393,14 @@ export class WriteBuffer {
       this.#length = 0
       return
     }
-    if (old.length === SMALL_BYTES && this.#length + size <= LARGE_BYTES) {
-      this.buffer = large.take()
+    if (this.#length + size <= LARGE_BYTES) {
+      this.buffer = pick(this.#length + size)
       old.copy(this.buffer, 0, 0, this.#length)
-      small.give(old)
+      release(old)
       return
     }
     if (this.#length > 0) (this.#full ??= []).push({ bytes: old.subarray(0, this.#length), shared: null })
-    this.buffer = pick(Math.max(size, SMALL_BYTES + 1))
+    this.buffer = pick(Math.max(size, LARGE_BYTES))
     this.#length = 0
   }
 
@@ -435,12 +437,14 @@ function copyOf(bytes: Buffer): Buffer {
   return copies.subarray(start, copiesLength)
 }
 
+function poolFor(size: number): SlabPool {
+  return size <= tiny.bytes ? tiny : size <= small.bytes ? small : large
+}
+
 function pick(size: number): Buffer {
-  if (size <= SMALL_BYTES) return small.take()
-  return size <= LARGE_BYTES ? large.take() : Buffer.allocUnsafeSlow(size)
+  return size <= LARGE_BYTES ? poolFor(size).take() : Buffer.allocUnsafeSlow(size)
 }
 
 function release(slab: Buffer): void {
-  if (slab.length === SMALL_BYTES) small.give(slab)
-  else if (slab.length === LARGE_BYTES) large.give(slab)
+  if (slab.length <= LARGE_BYTES) poolFor(slab.length).give(slab)
 }

@@ -52,6 +52,21 @@ describe('output', () => {
     expect(output.waitingBytes).toBe(0)
   })
 
+  test('to thousands of clients in one turn needs no new memory', () => {
+    const { queue, turn } = setup()
+    const outputs = Array.from({ length: 4_000 }, () => new WriteBuffer(new Sink(), queue))
+    const slabsOfTurn = () => {
+      const slabs = outputs.map((output) => {
+        output.append(Buffer.alloc(100), 0, 100)
+        return output.buffer
+      })
+      turn()
+      return slabs
+    }
+    const first = new Set(slabsOfTurn())
+    expect(slabsOfTurn().filter((slab) => !first.has(slab)).length).toBe(0)
+  })
+
   test('over TLS is held to its share of short memory only after some turns without progress', () => {
     const { queue, sink, turn } = setup()
     const budget = new MemoryBudget()
@@ -200,7 +215,7 @@ describe('output', () => {
         sink.onDrain = () => output.drained()
         return { sink, output, expected: [] as Buffer[], appended: 0 }
       })
-      const sizes = [1, 5, 23, 24, 200, 4095, 4096, 4097, 20_000, 65_535, 65_536, 65_537, 150_000]
+      const sizes = [1, 5, 23, 24, 200, 511, 512, 513, 4095, 4096, 4097, 20_000, 65_535, 65_536, 65_537, 150_000]
       for (let i = 0; i < 1000; i++) {
         const each = outputs[random.below(3)]!
         const { sink, output, expected } = each
