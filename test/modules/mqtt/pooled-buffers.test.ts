@@ -4,6 +4,7 @@ import { expect, test, vi } from 'vitest'
 import { parseStoredPassword } from '../../../src/auth/password-formats.ts'
 import type { Dist } from '../../../src/dist/index.ts'
 import { DEFAULT_TENANT } from '../../../src/domain/ids.ts'
+import { QueueCursor } from '../../../src/inbox/feed/core/queue-cursor.ts'
 import { SessionBuffer } from '../../../src/inbox/feed/core/session-buffer.ts'
 import { decodeEntry, encodeEntry } from '../../../src/inbox/queue/store/queue-entry-codec.ts'
 import { RepeatFilter } from '../../../src/inbox/repeat-filter.ts'
@@ -81,8 +82,22 @@ test("a feed copies only the entries behind its consumer's window", () => {
   const buffer = new SessionBuffer(new ReadBudget())
   const value = encodeEntry(messageOf({ payload: Buffer.alloc(20) }), { qos: 1, retain: false, subscriptionIds: [] })
   const entries = Array.from({ length: COUNT }, (_, i) => decodeEntry(i + 1, 0, false, pooled(value)))
-  for (const entry of entries) buffer.offer({ entry, bytes: value.length }, 2)
+  for (const entry of entries) buffer.offer({ entry, bytes: value.length }, 2, false)
   expect(backingBytes(entries.map(({ message }) => message!.payload))).toBe(2 * 64 * 1024 + (COUNT - 2) * 20)
+})
+
+test.each([
+  { entry: 'that it sends next', sequence: 1, window: 8, hasCredit: true, isCopied: false },
+  { entry: 'for a client without credit', sequence: 1, window: 8, hasCredit: false, isCopied: true },
+  { entry: 'behind unread ones', sequence: 2, window: 8, hasCredit: true, isCopied: true },
+  { entry: 'beyond the committed window', sequence: 1, window: 0, hasCredit: true, isCopied: true },
+])("a slow consumer's feed and an entry $entry: copied is $isCopied", ({ sequence, window, hasCredit, isCopied }) => {
+  const cursor = new QueueCursor(new ReadBudget())
+  cursor.extend(window, 0)
+  const value = encodeEntry(messageOf({ payload: Buffer.alloc(20) }), { qos: 1, retain: false, subscriptionIds: [] })
+  const entry = decodeEntry(sequence, 0, false, pooled(value))
+  cursor.appended({ entry, bytes: value.length }, 0, hasCredit)
+  expect(backingBytes([entry.message!.payload])).toBe(isCopied ? 20 : 64 * 1024)
 })
 
 test('an incomplete frame and the unread input of a paused connection have their own memory', () => {

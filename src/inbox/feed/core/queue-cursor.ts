@@ -66,9 +66,11 @@ export class QueueCursor {
     return sequence <= (standing || released ? this.#sentUpTo : this.#overtakenAfter)
   }
 
-  appended(sized: SizedEntry, storageWindow: number): void {
+  /** @param hasCredit whether the client may be sent an entry now */
+  appended(sized: SizedEntry, storageWindow: number, hasCredit: boolean): void {
     this.tail = sized.entry.sequence
-    if (this.tail > this.#staleUpTo) this.buffer.offer(sized, storageWindow)
+    const isSentNow = hasCredit && this.tail === this.next && this.tail <= this.window
+    if (this.tail > this.#staleUpTo) this.buffer.offer(sized, storageWindow, isSentNow)
   }
 
   promote(): void {

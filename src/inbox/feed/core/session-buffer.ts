@@ -28,13 +28,17 @@ export class SessionBuffer {
     return this.#appended.peek()?.sequence ?? Number.POSITIVE_INFINITY
   }
 
-  /** Keeps a newly appended entry if it fits. Otherwise the feed reads it later. */
-  offer(sized: SizedEntry, window: number): void {
+  /**
+   * Keeps a newly appended entry if it fits. Otherwise the feed reads it later.
+   * @param isSentNow true if the feed's next run sends it
+   */
+  offer(sized: SizedEntry, window: number, isSentNow: boolean): void {
     const { length, bytes } = this.#appended
     if (length > 0 && sized.entry.sequence !== this.firstAppended + length) return
     if (length >= Math.max(thresholds.feedAppendedMin, window)) return crossed('feedAppendedMin')
     // The consumer takes a window's entries soon. Those behind it may wait for long.
-    if (length + this.ready.length >= window && sized.entry.message !== null) unpoolMessage(sized.entry.message)
+    const mayWait = !isSentNow && length + this.ready.length >= window
+    if (mayWait && sized.entry.message !== null) unpoolMessage(sized.entry.message)
     if (sized.bytes <= availableBytes(this.#budget, bytes + this.ready.bytes, window)) this.#appended.push(sized)
     else if (sized.bytes + bytes + this.ready.bytes > thresholds.feedBytesMax) crossed('feedBytesMax')
   }

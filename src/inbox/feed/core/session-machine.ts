@@ -203,7 +203,7 @@ export class SessionMachine implements FeedMachine<SessionEffect> {
   /** Takes an entry that was appended to the queue. */
   grown(sized: SizedEntry, incarnation: number | undefined, nowMs: number): void {
     if (sized.entry.sequence <= this.#cursor.tail || !this.#accepts(incarnation)) return
-    this.#cursor.appended(sized, this.#sent.consumer.storage.size(nowMs))
+    this.#cursor.appended(sized, this.#sent.consumer.storage.size(nowMs), this.#sent.hasCredit())
   }
 
   /** Records that the queue has grown. Its new entries are read later. */
