@@ -818,7 +818,11 @@ export class Connection
         return
       }
     }
-    if (this.#state === 'routing') return
+    if (this.#state !== 'routing') this.#onDecoded(reader)
+  }
+
+  /** This is a separate function, so that an acknowledgement allocates no closure context. */
+  #onDecoded(reader: FrameReader): void {
     const { buffer, first, start, body, end } = reader
     const isLarge = exceeds('largePacketBytes', end - start)
     if (isLarge && (this.#large ??= new LargePackets(this.memory, this)).delaysDecoding(end - start))

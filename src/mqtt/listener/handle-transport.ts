@@ -32,8 +32,8 @@ const FINAL_READS_MAX = 128
 const UV_EOF = -4095
 const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES)
 /**
- * The first read of a burst fills only this part of the buffer, as do all while memory is short. A connection that pauses
- * must keep what it has read, and a whole fleet can send at the same moment.
+ * A read fills only this part of the buffer, unless the client's last burst was larger and memory is not short. A connection
+ * that pauses must keep what it has read, and a whole fleet can send at the same moment.
  */
 const smallReadBuffer = readBuffer.subarray(0, 4 * 1024)
 
@@ -52,7 +52,8 @@ export class HandleTransport extends SocketTransport {
   #hasSocket = false
   readonly #fd: number
   #reading = false
-  #lastReadBytes = 0
+  /** The bytes of the last read, and of the one before if that was cut short by the small buffer. */
+  #burstBytes = 0
   readonly #released: () => void
   readonly #scheduler: Scheduler
 
@@ -118,7 +119,7 @@ export class HandleTransport extends SocketTransport {
   }
 
   get nextBuffer(): Buffer {
-    return this.#lastReadBytes < smallReadBuffer.length || this.readsLittle ? smallReadBuffer : readBuffer
+    return this.#burstBytes < smallReadBuffer.length || this.readsLittle ? smallReadBuffer : readBuffer
   }
 
   /** An empty write fails after a reset, and the rest of the input is then still read. */
@@ -142,7 +143,7 @@ export class HandleTransport extends SocketTransport {
    * @param length the number of bytes read into the buffer that all connections share, or a negative libuv error code
    */
   handleRead(length: number): void {
-    this.#lastReadBytes = length
+    this.#burstBytes = this.#burstBytes === smallReadBuffer.length ? this.#burstBytes + length : length
     if (length > 0) this.onData(length === READ_BYTES ? readBuffer : readBuffer.subarray(0, length))
     else if (length < 0) this.#close(errorOf(length), true)
   }

@@ -317,6 +317,18 @@ describe('the internal hook', () => {
     expect([...buffers].map((buffer) => buffer.byteLength)).toEqual([64 * 1024])
   })
 
+  test('a read takes 4 KiB, unless the last burst was larger', async () => {
+    const { listener, seen } = await open()
+    const { socket } = dial(listener)
+    let sent = 0
+    for (const bytes of [5_000, 5_000, 100, 5_000]) {
+      socket.write(Buffer.alloc(bytes))
+      sent += bytes
+      await until(() => seen[0]?.bytes === sent)
+    }
+    expect(seen[0]!.received.map(({ length }) => length)).toEqual([4_096, 904, 5_000, 100, 4_096, 904])
+  })
+
   test('is not installed if Node has different internals', () => {
     for (const server of [{}, { _handle: null }, { _handle: { onconnection: 1 } }]) {
       expect(hookAccept(server as unknown as Server, hooks)).toBe(false)
