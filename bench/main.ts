@@ -25,6 +25,7 @@ import { securedCommand } from './cluster/secured.ts'
 import { caseNames, compareWithBaseline } from './comparisons/baseline.ts'
 import { compare } from './comparisons/compare.ts'
 import { durableTable, goals, goalTable } from './comparisons/goals.ts'
+import { workCommand } from './comparisons/work/command.ts'
 import { apiCommands } from './features/api/publish.ts'
 import { scrapeCommand } from './features/api/scrape.ts'
 import { sessionsCommand } from './features/api/sessions.ts'
@@ -166,6 +167,7 @@ brokerOptions(program.command('goals'))
     writeJson(given, rows)
   })
 
+workCommand(program)
 rangesCommands(program)
 clusterCommands(program)
 idleNodesCommand(program)

@@ -82,6 +82,7 @@ export const SIMULATIONS: readonly string[] = [
   'modules/auth/outdated-passwords',
   'modules/auth/password',
   'modules/auth/password-checker',
+  'modules/bench/work',
   'modules/cluster/overlay/fuzz',
   'modules/cluster/overlay/peer-state',
   'modules/cluster/overlay/simulation',
