@@ -10,6 +10,8 @@ const NOTHING = new Uint8Array(0)
 /** The number of rows that a cursor reads ahead at first. It is small, because most cursors read only a few rows. */
 const ROWS_FIRST = 2
 const ROWS_MAX = 128
+/** A seek costs about as much as this many rows. Each one that the read-ahead has saved pays for as many in the next. */
+const ROWS_PER_SKIP = 8
 const READ_BYTES_MAX = 64 * 1024
 /** A key of 0xff bytes, which sorts after all shorter keys. Seeking to it finds the end of a column family. */
 const LATE_KEY = new Uint8Array(1024).fill(0xff)
@@ -66,6 +68,8 @@ export class RocksCursor implements Cursor {
   #rowsAsked = 0
   #finished = false
   #rowsNext = ROWS_FIRST
+  /** The seeks that stayed within the rows, since the iterator's last seek. */
+  #skips = 0
   #state: 'fresh' | 'on' | 'off' | 'closed' = 'fresh'
 
   constructor(source: CursorSource, bounds: CursorBounds, released: (cursor: RocksCursor) => void) {
@@ -90,7 +94,8 @@ export class RocksCursor implements Cursor {
 
   seek(key: Uint8Array): boolean {
     this.#beginMove(true)
-    return this.#seek(laterStart(this.#bounds.start, key)!) && (this.#resolve() || this.next())
+    const isFound = this.#skipTo(key) || this.#seek(laterStart(this.#bounds.start, key)!)
+    return isFound && (this.#resolve() || this.next())
   }
 
   seekBefore(key?: Uint8Array): boolean {
@@ -153,6 +158,18 @@ export class RocksCursor implements Cursor {
     return this.#at < this.#rows.length || this.#fill()
   }
 
+  /**
+   * Moves forward among the rows that were read ahead. Returns false if they do not span `key`. A seek of the iterator
+   * would drop these rows and read them again, in a scan that skips small groups of keys (benchmark: `growth`).
+   */
+  #skipTo(key: Uint8Array): boolean {
+    const rows = this.#rows
+    if (!this.valid || compareBytes(key, this.key) < 0 || compareBytes(key, rows.at(-2)!) > 0) return false
+    while (compareBytes(rows[this.#at]!, key) < 0) this.#at += 2
+    this.#skips++
+    return true
+  }
+
   #seek(key: Uint8Array): boolean {
     if (this.#iterator === null || this.#isBeyond(key)) return this.#invalidate()
     this.#from = key
@@ -160,7 +177,8 @@ export class RocksCursor implements Cursor {
     this.#isAstray = false
     this.#source.binding.iterator_seek(this.#iterator, key)
     this.#finished = false
-    this.#rowsNext = ROWS_FIRST
+    this.#rowsNext = Math.min(ROWS_MAX, Math.max(ROWS_FIRST, ROWS_PER_SKIP * this.#skips))
+    this.#skips = 0
     return this.#fill()
   }
 
