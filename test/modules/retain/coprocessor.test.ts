@@ -137,7 +137,7 @@ describe('a filter that rules subtrees out', () => {
     Array.from({ length: devices * fields }, (_, i) => `r/${i % devices}/f${Math.floor(i / devices)}`)
 
   test.each([
-    ['no subtopics', Array.from({ length: 2_000 }, (_, i) => `r/${i}`)],
+    ['one subtopic', tree(2_000, 1)],
     ['four subtopics', tree(500, 4)],
   ])('steps over levels with %s, in no more queries than all topics need', (_, topics) => {
     const { steps, seeks, queries } = movesOf('r/+/none', topics)
