@@ -36,6 +36,7 @@ import { consoleCommand } from './features/console/command.ts'
 import { delayedCommand } from './features/delayed.ts'
 import { growthCommand } from './features/growth/command.ts'
 import { queuesCommand } from './features/queues/command.ts'
+import { largeQueuesCommand } from './features/queues/large/command.ts'
 import { rulesCommand } from './features/rules/command.ts'
 import { streamsCommands } from './features/stream/commands.ts'
 import type { BrokerOptions } from './harness/brokers/index.ts'
@@ -197,6 +198,7 @@ workersCommand(program)
 scaleModelCommand(program)
 connectorCommands(program)
 queuesCommand(program)
+largeQueuesCommand(program)
 backupCommand(program)
 delayedCommand(program)
 streamsCommands(program)

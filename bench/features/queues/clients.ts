@@ -56,7 +56,7 @@ export class Gateway extends Link {
   acknowledged = 0
   refused = 0
   readonly #traffic: Traffic
-  readonly #total: number
+  readonly #index: number
   readonly #packet: Buffer
   readonly #payloadAt: number
   readonly #idAt: number
@@ -64,6 +64,7 @@ export class Gateway extends Link {
   readonly #digits: { start: number; end: number }
   #queue: number
   #sent = 0
+  #total = 0
 
   constructor(options: LinkOptions, traffic: Traffic, index: number) {
     super(options)
@@ -77,11 +78,13 @@ export class Gateway extends Link {
     const topicAt = this.#packet.indexOf(prefix)
     this.#digits = { start: topicAt + traffic.run.length + 1, end: topicAt + prefix.length }
     this.#traffic = traffic
-    this.#total = shareOf(traffic.messages, traffic.gateways, index)
+    this.#index = index
     this.#queue = firstQueue(traffic, index)
   }
 
-  start(): void {
+  /** Sends this gateway's share of that many messages, apart from those that it has sent already. */
+  sendUpTo(messages: number): void {
+    this.#total = shareOf(messages, this.#traffic.gateways, this.#index)
     this.onChunkEnd()
   }
 

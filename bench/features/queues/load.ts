@@ -31,7 +31,7 @@ export class QueueLoad {
   /** @param nodes the clients take these in turn */
   constructor(nodes: readonly Address[], options: QueueLoadOptions) {
     this.#nodes = nodes
-    this.#options = options
+    this.#options = { ...options }
     this.#gateways = Array.from({ length: options.gateways }, (_, i) => new Gateway(this.#link(`g${i}`, i), options, i))
     this.#queues = Array.from({ length: options.queues }, (_, i) => i)
   }
@@ -57,14 +57,28 @@ export class QueueLoad {
 
   /** Resolves when the broker has acknowledged every message. */
   async fill(): Promise<void> {
+    this.publishUpTo(this.#options.messages)
+    await this.untilAcknowledged()
+    await this.closeGateways()
+  }
+
+  /** Publishes until the total is `messages`. A drain then expects that many. */
+  publishUpTo(messages: number): void {
+    this.#options.messages = messages
+    for (const gateway of this.#gateways) gateway.sendUpTo(messages)
+  }
+
+  async untilAcknowledged(): Promise<void> {
     const { messages } = this.#options
     const refused = () => this.#gateways.some((gateway) => gateway.refused > 0)
-    for (const gateway of this.#gateways) gateway.start()
     const isOver = () => this.acknowledged >= messages || refused()
     const isDone = await untilDone(isOver, () => this.acknowledged, STALL_MS)
     if (refused()) throw new Error(`The broker refused a message after about ${this.acknowledged} of ${messages}`)
     if (!isDone) throw new Error(`The broker acknowledged ${this.acknowledged} of ${messages} messages, then stalled`)
-    await closeAll(this.#gateways, disconnectPacket)
+  }
+
+  closeGateways(): Promise<void> {
+    return closeAll(this.#gateways, disconnectPacket)
   }
 
   /** Resumes the sessions. Rejects unless each gets its messages once and in order. */

@@ -1,14 +1,10 @@
 /** `streams large`: the operations whose cost may grow with the store, on one node. Compare two sizes of `--bytes`. */
-import { once } from 'node:events'
-import { readdirSync, readFileSync, rmSync, statfsSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { setTimeout as delay } from 'node:timers/promises'
-import { NODE_FLAGS } from '../../../deploy/node-flags.ts'
-import { cpuMicros } from '../../../src/loadgen/proc.ts'
-import { flockmqProgram } from '../../harness/brokers/flockmq.ts'
+import { runFlockmq } from '../../harness/brokers/flockmq.ts'
 import { removeDirectory, temporaryDirectory } from '../../harness/brokers/index.ts'
 import type { LocalCluster } from '../../harness/brokers/local-cluster.ts'
-import { startPinned } from '../../harness/child.ts'
+import { untilFree } from '../../harness/brokers/space.ts'
 import { bytesWritten, directoryBytes } from '../../harness/generator/disk-cost.ts'
 import { count, formatNumber, medianOf, table } from '../../harness/report.ts'
 import { until } from '../../harness/until.ts'
@@ -28,10 +24,6 @@ export interface LargeLoad extends Load {
 const SAMPLE_MS = 250
 const LOOKUPS = 40
 const LOOKUP_MESSAGES = 20
-/** Space must be free after five minutes. The benchmark waits a little longer, and then reports a miss. */
-const FREE_MS_MAX = 330_000
-/** Space counts as free once no more than this share of the deleted bytes remains, plus room for the Raft log. */
-const GARBAGE = { share: 0.1, bytes: 64 * 2 ** 20 }
 
 export async function measureLarge(load: LargeLoad): Promise<string> {
   const phases = PHASES.filter((phase) => load.phases.includes(phase))
@@ -173,17 +165,8 @@ class LargeRun {
     log(this.rows.at(-1)!.join('  '))
   }
 
-  async #runCommand(name: 'backup' | 'restore'): Promise<string> {
-    const args = [...NODE_FLAGS, flockmqProgram(this.#load.checkout), name, this.#backupFile, '--api', this.#url]
-    const child = startPinned(null, process.execPath, args)
-    const used = { mib: 0, cpuMicros: 0 }
-    const sampler = setInterval(() => {
-      used.mib = Math.max(used.mib, usageOf(child.pid).mib)
-      used.cpuMicros = cpuMicros(child.pid) ?? used.cpuMicros
-    }, SAMPLE_MS)
-    const [code] = await once(child.process, 'close').finally(() => clearInterval(sampler))
-    if (code !== 0) throw new Error(`flockmq ${name} failed:\n${child.output()}`)
-    return `the command used ${formatNumber(used.cpuMicros / 1e6)} CPU s and ${count(used.mib)} MiB`
+  #runCommand(name: 'backup' | 'restore'): Promise<string> {
+    return runFlockmq([name, this.#backupFile, '--api', this.#url], this.#load.checkout)
   }
 
   async #halve(): Promise<string> {
@@ -194,20 +177,8 @@ class LargeRun {
   }
 
   async #untilFree(keptBytes: number, deletedBytes: number): Promise<string> {
-    const bytesMax = keptBytes + GARBAGE.share * deletedBytes + GARBAGE.bytes
-    for (const endMs = performance.now() + FREE_MS_MAX; performance.now() < endMs; await delay(SAMPLE_MS)) {
-      if ((await this.#occupiedBytes()) <= bytesMax) return 'the space is free'
-    }
-    return 'MISSED: the space is not free'
-  }
-
-  /** Returns the size of the data, without RocksDB's write-ahead log, which has a fixed limit, or LMDB's free pages. */
-  async #occupiedBytes(): Promise<number> {
-    const directory = this.#cluster.target.directory!
-    const bytes = directoryBytes(directory, (name) => !name.endsWith('.log'))
-    if (!holdsLmdb(directory)) return bytes
-    const { bavail, bsize } = statfsSync(directory)
-    return bytes - ((await this.#cluster.metric('flockmq_store_disk_free_bytes')) - bavail * bsize)
+    const isFree = await untilFree(this.#cluster, keptBytes, deletedBytes)
+    return isFree ? 'the space is free' : 'MISSED: the space is not free'
   }
 
   async #change(method: 'PUT' | 'DELETE', body?: object): Promise<void> {
@@ -235,8 +206,4 @@ function usageOf(pid: number): { files: number; mib: number } {
   } catch {
     return { files: 0, mib: 0 }
   }
-}
-
-function holdsLmdb(directory: string): boolean {
-  return readdirSync(directory, { recursive: true, encoding: 'utf8' }).some((name) => name.endsWith('data.mdb'))
 }

@@ -61,6 +61,7 @@ export class LocalCluster {
   readonly #options: LocalClusterOptions
   /** The gossip port of the first node. */
   #seed = 0
+  #replaced = 0
   readonly #firstDirectory = temporaryDirectory('n1')
 
   private constructor(options: LocalClusterOptions) {
@@ -110,6 +111,16 @@ export class LocalCluster {
       ...set.flatMap((setting) => ['--set', setting]),
     ])
     node.target.pid = node.child.pid
+  }
+
+  /** Kills a node and deletes its data. A new node with another name takes its place in `nodes`, and becomes ready. */
+  async replace(node: LocalClusterNode): Promise<void> {
+    await this.kill(node)
+    removeDirectory(node.target.directory!)
+    const index = this.nodes.length + this.#replaced++
+    const options = { ...this.#options, port: this.#seed, directory: temporaryDirectory(`n${index + 1}`) }
+    this.nodes[this.nodes.indexOf(node)] = await launch(index, this.#seed, options)
+    await this.untilReady()
   }
 
   async untilReady(nodes = this.nodes): Promise<void> {

@@ -13,6 +13,8 @@ export interface Range {
   voterNodes: string[]
   /** Name of the leader's node, or null if it is unknown. */
   leader: string | null
+  /** The most log entries that any replica lacks, or infinity if that is unknown. */
+  lag: number
 }
 
 /** Split points within the default tenant: client ids for inbox, and topics for dist and retain. */
@@ -38,9 +40,9 @@ export class Ranges {
   async list(): Promise<Range[]> {
     const answer = await this.#fetch(`${this.#url}/ranges`, { headers: this.#headers })
     const { ranges } = (await answer.json()) as {
-      ranges: (Omit<Range, 'leader' | 'voterNodes'> & {
+      ranges: (Omit<Range, 'leader' | 'voterNodes' | 'lag'> & {
         leader: { node: string } | null
-        replicas: { kind: string; node: string }[]
+        replicas: { kind: string; node: string; lag: number | null }[]
       })[]
     }
     return ranges.map(({ id, service, start, end, leader, replicas }) => ({
@@ -51,6 +53,7 @@ export class Ranges {
       leader: leader?.node ?? null,
       voters: replicas.filter(({ kind }) => kind === 'voter').length,
       voterNodes: replicas.flatMap(({ kind, node }) => (kind === 'voter' ? node : [])),
+      lag: Math.max(...replicas.map(({ lag }) => lag ?? Number.POSITIVE_INFINITY)),
     }))
   }
 

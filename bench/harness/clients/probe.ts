@@ -25,9 +25,10 @@ export class Probe {
   readonly #child: Child = startPinned(generatorCore, process.execPath, [...flags, program], { ipc: true, first: true })
   readonly #ended = once(this.#child.process, 'exit').then(() => null)
 
-  static async start(target: Target): Promise<Probe> {
+  /** @param options `isPersistent` sends the messages through a persistent session's queue, at a lower rate */
+  static async start(target: Target, options: { isPersistent?: boolean } = {}): Promise<Probe> {
     const probe = new Probe()
-    await probe.#request(target)
+    await probe.#request({ ...target, ...options })
     return probe
   }
 
@@ -44,6 +45,13 @@ export class Probe {
     const seconds = ticks.slice(1).map((after, i) => ({ micros: arrived[i] ?? [], stolen: after > ticks[i]! }))
     if (latencyOf(seconds) === null) throw new Error(`No message of the probe arrived in ${count} s`)
     return seconds
+  }
+
+  /** Measures while `work` runs, without regard to stolen CPU time. The last second is incomplete. */
+  async measureDuring(work: () => Promise<unknown>): Promise<Second[]> {
+    await this.#request('begin')
+    await work()
+    return (await this.#request('end')).map((micros) => ({ micros, stolen: false }))
   }
 
   stop(): Promise<void> {
