@@ -300,9 +300,9 @@ export class Snapshots {
     if (!source.group.leads || source.group.term !== term) sender.cancel('the leader has changed')
     if (check.failure !== null) sender.cancel(check.failure)
     const message = nextMessage(sender, source, nowMs)
+    source.group.noteSnapshotBytes(Math.max(sender.sentBytes, check.verifiedBytes))
     if (message === null) return false
     this.#options.outbox.send(store, { type: 'snapshot', service: source.service, toSender: false, message })
-    source.group.noteSnapshotBytes(sender.sentBytes)
     return true
   }
 

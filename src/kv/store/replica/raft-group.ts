@@ -87,7 +87,7 @@ export class RaftGroup {
    */
   #replicatedIndex = 0
   #announcedIndex = 0
-  /** The most bytes sent of any snapshot whose receiver may not have caught up yet. */
+  /** The most bytes verified or sent of any snapshot whose receiver may not have caught up yet. */
   #snapshotBytes = 0
   #isKeptAwake = false
 
@@ -306,7 +306,7 @@ export class RaftGroup {
   }
 
   /**
-   * Records how much of a snapshot has been sent. The log may grow by as much, so a range of any size is copied only
+   * Records how much of a snapshot has been verified or sent. The log may grow by as much, so a range of any size is copied only
    * once, as long as it is written more slowly than it is copied.
    */
   noteSnapshotBytes(bytes: number): void {

@@ -1,7 +1,7 @@
 import type { RangeDescriptor } from '../../range/coprocessor.ts'
 import { type Decision, electorateOf, Majority } from '../health/majority.ts'
 import type { KeySpan, Outcome, ScrubRequest, ScrubVote, Verification } from './contract.ts'
-import { spansFrom } from './digest.ts'
+import { type HashedSegment, spansFrom } from './digest.ts'
 import { type ScrubPeers, textOf } from './peers.ts'
 import type { ScrubbedReplica, ScrubContext } from './scrub-context.ts'
 import type { OwnVote, ScrubVoter } from './voter.ts'
@@ -54,6 +54,7 @@ export class Comparison implements Verification {
   position: Uint8Array
   outcome: Outcome | null = null
   segments = 0
+  bytes = 0
   /** The replicas that have agreed in every segment. */
   agreeing: RangeDescriptor['replicas']
   readonly beganMs: number
@@ -167,7 +168,7 @@ export class Comparison implements Verification {
   #ownVote(round: Round, vote: OwnVote): void {
     if (round !== this.#round) return
     if (typeof vote === 'string') return this.#end('failed')
-    if (vote.hasHoles) return this.#advance(vote.next)
+    if (vote.hasHoles) return this.#advance(vote)
     round.own = vote
     round.votes.set(this.#parts.context.storeId, textOf(vote))
     this.#concludeIfComplete(round)
@@ -220,7 +221,7 @@ export class Comparison implements Verification {
     if (this.#options.isPass && isIncomplete && this.#attempts < TIMEOUTS_MS.length - 1) return this.#retry()
     this.agreeing = this.agreeing.filter(({ store }) => votes.get(store) === textOf(own))
     if (!this.#options.isPass && winner !== undefined && !differ) this.#sufficient = new Set(votes.keys())
-    this.#advance(own.next)
+    this.#advance(own)
   }
 
   /** Returns true if the votes agree and no more are to be had. Otherwise repeats the round or ends the comparison. */
@@ -245,8 +246,9 @@ export class Comparison implements Verification {
     this.#continueIn(RETRY_MS * ++this.#attempts)
   }
 
-  #advance(next: Uint8Array | null): void {
+  #advance({ next, bytes }: HashedSegment): void {
     this.segments++
+    this.bytes += bytes
     if (next === null || spansFrom(this.#options.spans, next).length === 0) return this.#end('agreed')
     this.position = next
     this.#attempts = 0

@@ -84,6 +84,8 @@ export type Outcome = 'agreed' | 'alone' | 'timed-out' | 'failed'
 export interface Verification {
   /** The keys below this one are verified. */
   readonly position: Uint8Array
+  /** The size of their records. */
+  readonly bytes: number
   readonly outcome: Outcome | null
   cancel(): void
 }

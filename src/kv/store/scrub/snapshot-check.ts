@@ -39,6 +39,10 @@ export class SnapshotCheck {
     return this.#verification.outcome !== 'agreed' && !this.#source.group.singleVoter
   }
 
+  get verifiedBytes(): number {
+    return this.#verification.bytes
+  }
+
   /** See `SenderOptions.isVerified`. */
   allows(key: Uint8Array | null): boolean {
     const { outcome, position } = this.#verification

@@ -63,3 +63,43 @@ test('two stores get equal shares of the bandwidth', async () => {
   const afterFirstEnd = sent.slice(sent.findIndex((message) => message.endsWith('end')))
   expect(afterFirstEnd.filter((message) => message.endsWith('chunk')).length).toBeLessThanOrEqual(4)
 })
+
+test('a voter that was down is copied once, although the writes during the verification exceed the limit of the log', async () => {
+  const world = new World({ seed: 1, network: { lossPercent: 0, delayMsMin: 100, delayMsMax: 100 } })
+  const stores = ['s1', 's2', 's3']
+  let offers = 0
+  const cluster = new SimulatedCluster({
+    world,
+    stores,
+    coprocessor: () => new Toy(),
+    makeObserver: () => new ToyObserver(),
+    store: { limits: { logBytesGroup: 50_000, logBytesMax: 100_000 } },
+    sending: (_from, _to, packets) => {
+      offers += packets.filter((each) => each.type === 'snapshot' && each.message.type === 'offer').length
+    },
+  })
+  const client = cluster.client()
+  const writes: Promise<unknown>[] = []
+  const write = (length: number) => {
+    const key = `${writes.length}`
+    writes.push(client.mutate(bytes(`k${key}`), { type: 'append', key, word: 'w'.repeat(length) }))
+  }
+  write(1)
+  await world.resolve(writes[0]!)
+  const leader = cluster.leader('inbox-1')!
+  const down = stores.find((each) => each !== leader)!
+  cluster.crash(down)
+  for (let i = 0; i < 24; i++) write(1_000_000)
+  await world.resolve(Promise.all(writes))
+  await world.run(2_000)
+  cluster.start(down)
+  // The verification takes six round trips, in which 600 kB are written.
+  for (let i = 0; i < 80; i++) {
+    write(50_000)
+    await world.run(100)
+  }
+  await world.resolve(Promise.all(writes))
+  await world.run(2_000)
+  expect(offers).toBe(1)
+  expect(cluster.store(down).ranges()[0]!.index).toBe(cluster.store(leader).ranges()[0]!.index)
+})

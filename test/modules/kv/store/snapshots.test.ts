@@ -30,7 +30,7 @@ async function setup(readMs: number, credit: number) {
   const host = {
     descriptor: DESCRIPTOR,
     halted: null,
-    scrub: { audit: { checkMetadata: () => {} }, compare: () => ({ outcome: 'alone', cancel: () => {} }) },
+    scrub: { audit: { checkMetadata: () => {} }, compare: () => ({ outcome: 'alone', bytes: 0, cancel: () => {} }) },
     group: { leads: true, config: { learners: [] }, term: 4, replica: 1, noteSnapshotBytes: (_bytes: number) => {} },
     snapshot: () => offerOf(1).snapshot,
   }
