@@ -1,6 +1,6 @@
 import type { DeviceSecret } from '../auth/device-secrets.ts'
 import { InterruptedImport } from '../auth/device-secrets.ts'
-import { BrokerError, type ErrorCode } from '../base/errors.ts'
+import { BrokerError, type ErrorCode, UnfinishedError } from '../base/errors.ts'
 import { VersionConflict } from '../base/version-check.ts'
 import { TenantInactive } from '../domain/refusals.ts'
 import { InvalidRule, type RuleProblem } from '../rules/contract.ts'
@@ -70,6 +70,8 @@ export interface Problem {
   tenantState?: TenantInactive['state']
   /** Set if the request's `version` is outdated. */
   currentVersion?: number
+  /** Set if the request has made progress, and continues when it is repeated. */
+  unfinished?: true
 }
 
 export function problemOf(code: ProblemCode, detail: string): Problem {
@@ -103,6 +105,7 @@ export function problemOfError(error: unknown): Problem | null {
   if (error instanceof TenantInactive) return { ...problemOf(error.code, error.message), tenantState: error.state }
   if (error instanceof VersionConflict)
     return { ...problemOf(error.code, error.message), currentVersion: error.currentVersion }
+  if (error instanceof UnfinishedError) return { ...problemOf(error.code, error.message), unfinished: true }
   if (error instanceof BrokerError || error instanceof HttpError) return problemOf(error.code, error.message)
   const { code = '', message, statusCode = 500 } = error as Error & { code?: string; statusCode?: number }
   if (statusCode < 400 || statusCode > 499) return null

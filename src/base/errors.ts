@@ -65,6 +65,13 @@ export class BrokerError extends Error {
   }
 }
 
+/** The request has done one step of a long job. Repeating it continues the job, so the caller should not time out. */
+export class UnfinishedError extends BrokerError {
+  constructor(message: string) {
+    super('UNAVAILABLE', message)
+  }
+}
+
 export function invalidArgument(message: string): BrokerError {
   return new BrokerError('INVALID_ARGUMENT', message)
 }

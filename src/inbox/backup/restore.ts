@@ -1,7 +1,9 @@
+import { setBounded } from '../../base/collections/bounded-map.ts'
+import { UnfinishedError } from '../../base/errors.ts'
 import type { InboxKey, InboxSubscription } from '../contract.ts'
 import { RELEASED_VALUE } from '../queue/store/queue-entry-codec.ts'
 import type { InboxRanges } from '../ranges.ts'
-import { inboxStart } from '../store/schema.ts'
+import { inboxStart, ownerNameOf } from '../store/schema.ts'
 import type { RestoreCommand, RestoreOutcome, RestoreResponse } from './store/types.ts'
 import { StoredMessages } from './stored-messages.ts'
 
@@ -15,6 +17,8 @@ type AddRoutes = (incarnation: number, subscriptions: readonly InboxSubscription
 
 /** Maximum sessions in one query, which blocks the event loop. */
 const PREVIEW_KEYS_MAX = 500
+/** Maximum queues that are being merged, including those of abandoned restores. It exceeds the records of one request. */
+const MERGING_MAX = 16_384
 
 /**
  * Restores sessions and queues from a backup.
@@ -26,8 +30,8 @@ export class InboxRestorer {
    * request. Its retry joins the first attempt, because each attempt holds all of the subscriptions in memory.
    */
   readonly #finishing = new Map<string, Promise<RestoreOutcome>>()
-  /** What the queue that spans several requests had before. A restore has one such queue at a time. */
-  #compared: { id: string; stored: Promise<StoredMessages>; isPending: boolean } | null = null
+  /** What the queues had before their restore began, until their last part is merged. */
+  readonly #merging = new Map<string, StoredMessages>()
 
   constructor(ranges: InboxRanges) {
     this.#ranges = ranges
@@ -49,37 +53,38 @@ export class InboxRestorer {
   }
 
   /**
+   * Indexes the messages that a group's or connector's queue has, for {@link merge}. A request with several queues must
+   * do this for all before it merges any, so that its repetitions do not begin with a finished queue again.
+   * @throws UnfinishedError if the queue is too long for one call
+   */
+  async prepareMerge({ tenant, inbox }: InboxKey, part: RestorePart): Promise<StoredMessages> {
+    const id = mergeId({ tenant, inbox }, part)
+    let stored = this.#merging.get(id)
+    if (stored === undefined || (part.isFirst && stored.isUsed)) {
+      stored = new StoredMessages(this.#ranges, inboxStart(tenant, inbox))
+      setBounded(this.#merging, id, stored, MERGING_MAX)
+    }
+    const isEmpty = part.isFirst && part.isLast && part.entries.length === 0
+    if (isEmpty || (await stored.index())) return stored
+    const queue = JSON.stringify(ownerNameOf(inbox))
+    throw new UnfinishedError(`Comparing the backup with the queue ${queue}: ${stored.indexed} messages read so far`)
+  }
+
+  /**
    * Restores one part of a group's or connector's queue, without the messages that the queue still has. Since 0.4.0.
    * @returns the outcome, and the number of messages that were left out
    */
   async merge(key: InboxKey, part: RestorePart): Promise<{ outcome: RestoreOutcome; present: number }> {
-    const stored = await this.#storedIn(key, part)
-    let present = 0
-    const entries = part.entries.map((entry) => {
-      if (!stored.match(entry)) return entry
-      present++
-      // An entry without a message only advances the restore mark, so a later run skips it even after its delivery.
-      return { sequence: entry.sequence, packetId: 0, member: '', value: RELEASED_VALUE }
-    })
-    return { outcome: await this.#restore(key, { ...part, isFirst: false, entries }), present }
-  }
-
-  async #storedIn({ tenant, inbox }: InboxKey, part: RestorePart): Promise<StoredMessages> {
-    if (part.isFirst && part.isLast && part.entries.length === 0) return new StoredMessages()
-    const id = JSON.stringify([part.backup, tenant, inbox])
-    let compared = this.#compared
-    // Reading a long queue can outlast the request, whose retry then joins it.
-    if (compared?.id !== id || (part.isFirst && !compared.isPending)) {
-      compared = { id, stored: StoredMessages.read(this.#ranges, inboxStart(tenant, inbox)), isPending: true }
-      if (!part.isLast) this.#compared = compared
-    }
-    try {
-      const stored = await compared.stored
-      compared.isPending = false
-      return stored
-    } finally {
-      if ((part.isLast || compared.isPending) && this.#compared === compared) this.#compared = null
-    }
+    const present = await (await this.prepareMerge(key, part)).match(part.entries)
+    // An entry without a message only advances the restore mark, so a later run skips it even after its delivery.
+    const entries = part.entries.map((entry) =>
+      present.has(entry.sequence)
+        ? { sequence: entry.sequence, packetId: 0, member: '', value: RELEASED_VALUE }
+        : entry,
+    )
+    const outcome = await this.#restore(key, { ...part, isFirst: false, entries })
+    if (part.isLast) this.#merging.delete(mergeId(key, part))
+    return { outcome, present: present.size }
   }
 
   async #restore({ tenant, inbox }: InboxKey, part: RestorePart, addRoutes?: AddRoutes): Promise<RestoreOutcome> {
@@ -107,4 +112,8 @@ export class InboxRestorer {
     }
     return outcomes
   }
+}
+
+function mergeId({ tenant, inbox }: InboxKey, { backup }: RestorePart): string {
+  return JSON.stringify([backup, tenant, inbox])
 }

@@ -110,19 +110,22 @@ export async function withRetries<Result>(
   { retryMsMax, onRetry, wasReached, signal }: RetryOptions,
   request: () => Promise<Result>,
 ): Promise<Result> {
-  const untilMs = performance.now() + retryMsMax
+  let untilMs = performance.now() + retryMsMax
   for (let attempt = 0; ; attempt++) {
     try {
       return await request()
     } catch (error) {
       if (signal?.aborted || !mayRetry(error, wasReached())) throw error
-      if (performance.now() >= untilMs) {
+      const isProgress = ((error as Error).cause as Partial<Problem> | undefined)?.unfinished === true
+      if (isProgress) untilMs = performance.now() + retryMsMax
+      else if (performance.now() >= untilMs) {
         throw new CommandError(
           EXIT.failed,
           `No progress for ${retryMsMax / 1000} s (--timeout): ${errorMessage(error)}`,
         )
       }
       if (attempt === SILENT_RETRIES) onRetry(`${errorMessage(error)}; retrying`)
+      if (isProgress) continue
     }
     await delay(RETRY_DELAY_MS, undefined, { signal })
   }

@@ -29,6 +29,8 @@ import { admission, findConnector } from '../../connectors/backup.ts'
 /** A session's routes are all added with its last part, so the size of a batch does not limit their number. */
 const ROUTES_IN_FLIGHT_MAX = 2_000
 
+type SharedOwner = Exclude<QueueOwner, SessionRecord>
+
 /** The part of one session or message queue that a single restore batch contains. */
 interface Queue<Owner = QueueOwner> extends RestorePart {
   owner: Owner
@@ -46,13 +48,14 @@ export async function restoreQueues({ parts, records, options, report }: Restore
   }
   // Restore the queues of shared subscriptions after the sessions, because restoring a group's member creates the
   // group's queue.
+  const shared = queues.filter((queue): queue is Queue<SharedOwner> => queue.owner.type !== 'session')
+  const keys = options.dryRun ? [] : await Promise.all(shared.map((queue) => prepareShared(parts, queue)))
   await Promise.all(
-    queues.map(async (queue) => {
+    shared.map(async (queue, at) => {
       const { owner, isFirst } = queue
-      if (owner.type === 'session') return
       const { outcome, present = 0 }: SharedOutcome = options.dryRun
         ? { outcome: 'restored' }
-        : await restoreShared(parts, owner, queue)
+        : await restoreShared(parts, keys[at]!, queue)
       if (isFirst) report.counts[outcome][owner.type]++
       if (outcome === 'skipped' && queue.entries.length > present) {
         const reason =
@@ -132,29 +135,29 @@ interface SharedOutcome {
   present?: number
 }
 
-function mergeIntoQueue({ inbox }: RestoreParts, key: InboxKey, part: RestorePart): Promise<SharedOutcome> {
-  return inbox.merge(key, { ...part, extension: { keepsPlaces: true } })
+/** Returns the queue that gets the messages, or null if there is none. */
+async function prepareShared(parts: RestoreParts, queue: Queue<SharedOwner>): Promise<InboxKey | null> {
+  const key = await sharedKeyOf(parts, queue.owner)
+  if (key !== null) await parts.inbox.prepareMerge(key, queue)
+  return key
+}
+
+async function sharedKeyOf(parts: RestoreParts, owner: SharedOwner): Promise<InboxKey | null> {
+  const { tenant } = owner
+  if (owner.type === 'group') return groupQueueOf(tenant, owner.filter)
+  if (owner.type === 'deadLetterQueue') return { tenant, inbox: deadLetterInbox(parseDeadLetterQueueName(owner.name)!) }
+  const connector = await findConnector(parts, tenant, owner.name)
+  return connector && { tenant, inbox: connectorInbox(connector, owner.partition, owner.partitions) }
 }
 
 async function restoreShared(
-  parts: RestoreParts,
-  owner: Exclude<QueueOwner, SessionRecord>,
-  { owner: _, ...part }: Queue,
+  { inbox }: RestoreParts,
+  key: InboxKey | null,
+  { owner, ...part }: Queue,
 ): Promise<SharedOutcome> {
-  const { tenant } = owner
-  if (owner.type === 'group') return await mergeIntoQueue(parts, groupQueueOf(tenant, owner.filter)!, part)
-  if (owner.type === 'deadLetterQueue') {
-    const key = { tenant, inbox: deadLetterInbox(parseDeadLetterQueueName(owner.name)!) }
-    if (part.isFirst) await parts.inbox.restore(key, admission(part))
-    return await mergeIntoQueue(parts, key, part)
-  }
-  const connector = await findConnector(parts, tenant, owner.name)
-  if (connector === null) return { outcome: 'skipped' }
-  return await mergeIntoQueue(
-    parts,
-    { tenant, inbox: connectorInbox(connector, owner.partition, owner.partitions) },
-    part,
-  )
+  if (key === null) return { outcome: 'skipped' }
+  if (owner.type === 'deadLetterQueue' && part.isFirst) await inbox.restore(key, admission(part))
+  return await inbox.merge(key, { ...part, extension: { keepsPlaces: true } })
 }
 
 export function isQueueOwner(record: BackupRecord): record is QueueOwner {
