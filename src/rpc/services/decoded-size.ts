@@ -13,6 +13,18 @@ export interface EntryLimits {
   entriesMax: number
 }
 
+/** What the walk needs to know about a field. Looking that up in the schema would take longer than decoding the field. */
+interface FieldLayout {
+  name: string
+  wireType: number
+  /** A list or a map. It may also have the length-delimited wire type, because any list may be packed. */
+  hasEntries: boolean
+  nested: Type | null
+  isBytes: boolean
+}
+
+const layouts = new WeakMap<Type, Map<number, FieldLayout>>()
+
 /** Returns the memory that a protobuf message will need once it is decoded. Throws if it is malformed or exceeds a limit. */
 export function decodedBytesOf(type: Type, bytes: Uint8Array, limits?: EntryLimits): number {
   const total = { bytes: 0, entries: 0, entriesMax: limits?.entriesMax ?? Infinity }
@@ -29,37 +41,46 @@ function measure(
   fieldsMax = Infinity,
 ): void {
   total.bytes += OBJECT_BYTES + FIELD_BYTES * type.fieldsArray.length
+  const layout = layouts.getOrInsertComputed(type, layoutOf)
   for (let fields = 1; reader.pos < end; fields++) {
     if (fields > fieldsMax) throw new RangeError(`it has more than ${fieldsMax} fields and list entries`)
     const tag = reader.uint32()
     const wireType = tag & 7
-    const field = type.fieldsById[tag >>> 3]
-    if (field === undefined || field.repeated || field.map) {
+    const field = layout.get(tag >>> 3)
+    if (field === undefined || field.hasEntries) {
       if (++total.entries > total.entriesMax)
         throw new RangeError(`it has more than ${total.entriesMax} list entries in total: split the request`)
       total.bytes += FIELD_BYTES
     }
     // The decoder reads a field by its declared type, so another wire type could hide entries from this count.
-    if (field !== undefined && !hasWireType(field, wireType))
+    if (field !== undefined && wireType !== field.wireType && !(field.hasEntries && wireType === LENGTH_DELIMITED))
       throw new RangeError(`the field ${field.name} has the invalid wire type ${wireType}`)
     if (field === undefined || wireType !== LENGTH_DELIMITED) {
       reader.skipType(wireType)
       continue
     }
     const length = reader.uint32()
-    if (field.resolvedType instanceof protobuf().Type && !field.map) {
-      measure(field.resolvedType, reader, reader.pos + length, total)
+    if (field.nested !== null) {
+      measure(field.nested, reader, reader.pos + length, total)
       continue
     }
     reader.skip(length)
-    if (!field.bytes) total.bytes += length
+    if (!field.isBytes) total.bytes += length
   }
 }
 
-function hasWireType(field: Field, wireType: number): boolean {
-  // Any list may be packed.
-  if (field.map || (field.repeated && wireType === LENGTH_DELIMITED)) return wireType === LENGTH_DELIMITED
-  const { Enum, types } = protobuf()
-  const scalar = field.resolvedType instanceof Enum ? 'int32' : field.type
-  return wireType === (types.basic[scalar as keyof typeof types.basic] ?? LENGTH_DELIMITED)
+function layoutOf(type: Type): Map<number, FieldLayout> {
+  return new Map(type.fieldsArray.map((field) => [field.id, fieldLayoutOf(field)]))
+}
+
+function fieldLayoutOf({ name, type, resolvedType, repeated, map, bytes }: Field): FieldLayout {
+  const { Enum, Type, types } = protobuf()
+  const scalar = resolvedType instanceof Enum ? 'int32' : type
+  return {
+    name,
+    wireType: map ? LENGTH_DELIMITED : (types.basic[scalar as keyof typeof types.basic] ?? LENGTH_DELIMITED),
+    hasEntries: repeated || map,
+    nested: resolvedType instanceof Type && !map ? resolvedType : null,
+    isBytes: bytes,
+  }
 }

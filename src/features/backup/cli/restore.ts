@@ -12,7 +12,7 @@ import { recordKey } from '../../../connectors/manager/records.ts'
 import { DEFAULT_TENANT, isTenantName } from '../../../domain/ids.ts'
 import { withEarlyOwnership } from '../../inbox/backup/owners.ts'
 import { toStoredRow } from '../../users/backup/networks.ts'
-import { type RecordCounts, type RecordType, readBackup } from '../format/index.ts'
+import { type RecordCounts, type RecordType, readBackup, rereadRecords } from '../format/index.ts'
 import { RestoreBatcher } from '../restore/batches.ts'
 import { OUTCOMES, type RestoreReport } from '../restore/report.ts'
 import type { BackupContents } from '../scope.ts'
@@ -252,13 +252,9 @@ async function send(run: Run, pass: Exclude<Pass, 'probe'>, absent?: AbsentFirst
     let left = total
     let isConnectorPending = false
     let isRolePending = false
-    for await (const part of readBackup(format, backup.read())) {
+    for await (const block of rereadRecords(format, backup.read(), new Set(types))) {
       if (left === 0) break
-      if (part.type !== 'records') continue
-      const records = part.records
-        .filter(isSelected)
-        .filter(({ type }) => types.includes(type))
-        .map((record) => withEarlyOwnership(record, header))
+      const records = block.filter(isSelected).map((record) => withEarlyOwnership(record, header))
       left -= records.length
       for (const record of records) {
         absent?.see(record)

@@ -1,5 +1,5 @@
 /** Converts between records and the protobuf bodies of a backup's blocks. */
-import type { Reader, Type } from 'protobufjs'
+import type { Reader, Type, Writer } from 'protobufjs'
 import { asBuffer } from '../../../base/bytes/binary.ts'
 import { BrokerError, errorMessage } from '../../../base/errors.ts'
 import { protobuf } from '../../../base/io/libraries.ts'
@@ -53,10 +53,22 @@ function decodeMessage(name: string, body: Uint8Array): object {
   }
 }
 
+/**
+ * The writer of the last finished block. A new writer doubles its buffer until the block fits, and touching that much
+ * fresh memory takes longer than the encoding (benchmark: `micro/backup`).
+ */
+let spareWriter: WeakRef<Writer> | null = null
+
+function takeWriter(): Writer {
+  const writer = spareWriter?.deref() ?? protobuf().Writer.create()
+  spareWriter = null
+  return writer
+}
+
 /** Encodes backup records into the body of one block. */
 export class RecordEncoder {
   readonly #format: RecordFormat
-  readonly #writer = protobuf().Writer.create()
+  #writer: Writer | null = null
   count = 0
 
   constructor(format: RecordFormat) {
@@ -64,20 +76,24 @@ export class RecordEncoder {
   }
 
   get bytes(): number {
-    return this.#writer.pos
+    return this.#writer?.pos ?? 0
   }
 
   add(record: BackupRecord): void {
     const fields = 'message' in record && record.message ? { ...record, message: toProto(record.message) } : record
     const type = this.#format.typeOf(record)
-    const writer = this.#writer.uint32(RECORD_TAG).fork()
+    const writer = (this.#writer ??= takeWriter()).uint32(RECORD_TAG).fork()
     writer.uint32(type.field * 8 + LENGTH_DELIMITED).fork()
     type.schema().encode(fields, writer).ldelim().ldelim()
     this.count++
   }
 
   finish(): Buffer {
-    return asBuffer(this.#writer.finish(true))
+    const writer = this.#writer ?? takeWriter()
+    const body = asBuffer(writer.finish())
+    this.#writer = null
+    spareWriter = new WeakRef(writer.reset())
+    return body
   }
 }
 
@@ -91,18 +107,21 @@ export function encodeRecords(format: RecordFormat, records: Iterable<BackupReco
 /**
  * Decodes the body of a record block and validates each record by itself. Payloads are views into `body`.
  * @param charge called with the memory of each record before it is decoded. It may throw a BrokerError.
+ * @param only skips the records of all other types
  * @throws BackupFormatError
  */
 export function decodeRecords(
   format: RecordFormat,
   body: Uint8Array,
   charge?: (bytes: number) => void,
+  only?: ReadonlySet<string>,
 ): BackupRecord[] {
   const reader = protobuf().Reader.create(asBuffer(body))
   const records: BackupRecord[] = []
   while (reader.pos < reader.len) {
     if (records.length === BLOCK_RECORDS_MAX) throw damaged(`a block has more than ${BLOCK_RECORDS_MAX} records`)
-    const record = readRecord(format, reader, charge)
+    const record = readRecord(format, reader, charge, only)
+    if (record === null) continue
     const problem = format.problemOf(record)
     if (problem !== null) throw damaged(`a ${record.type} record has ${problem}`)
     records.push(record)
@@ -113,25 +132,37 @@ export function decodeRecords(
 /** The longest list in a valid record holds a session's 65,535 packet ids. */
 const RECORD_FIELDS_MAX = 100_000
 
-/** Reads one `Record`. Its fields come from the format, not from backup.proto. As in any oneof, the last one counts. */
-function readRecord(format: RecordFormat, block: Reader, charge?: (bytes: number) => void): BackupRecord {
+/**
+ * Reads one `Record`. Its fields come from the format, not from backup.proto. As in any oneof, the last one counts.
+ * Hot path (benchmark: `micro/backup`).
+ */
+function readRecord(
+  format: RecordFormat,
+  block: Reader,
+  charge?: (bytes: number) => void,
+  only?: ReadonlySet<string>,
+): BackupRecord | null {
   let type: RecordType | undefined
-  let fields: object | undefined
+  let fields: object | null = null
   try {
     if (block.uint32() !== RECORD_TAG) throw new Error('unexpected field')
-    const reader = protobuf().Reader.create(block.bytes())
-    while (reader.pos < reader.len) {
-      const tag = reader.uint32()
+    const end = block.size() + block.pos
+    while (block.pos < end) {
+      const tag = block.uint32()
       const known = format.typeAt(tag >>> 3)
-      if (known === undefined) reader.skipType(tag & 7)
-      else {
-        const bytes = reader.bytes()
+      if (known === undefined) block.skipType(tag & 7)
+      else if (only?.has(known.name) === false) {
+        block.skipType(LENGTH_DELIMITED)
+        fields = null
+      } else {
+        const bytes = block.bytes()
         checkFieldCount(bytes, RECORD_FIELDS_MAX)
         charge?.(decodedBytesOf(known.schema(), bytes))
         fields = known.schema().decode(bytes)
       }
       type = known ?? type
     }
+    if (block.pos !== end) throw new Error('a field exceeds the record')
   } catch (error) {
     if (error instanceof BrokerError) throw error
     throw damaged(`a record cannot be decoded (${errorMessage(error)})`)
@@ -139,7 +170,8 @@ function readRecord(format: RecordFormat, block: Reader, charge?: (bytes: number
   if (type === undefined) {
     throw new BackupFormatError('newer', 'The backup has a record of an unknown type. Use a newer version of FlockMQ')
   }
-  return type.decode ? type.decode(fields) : copyFields(type, fields!)
+  if (fields === null) return null
+  return type.decode ? type.decode(fields) : copyFields(type, fields)
 }
 
 function copyFields({ name, schema }: RecordType, decoded: object): BackupRecord {

@@ -7,6 +7,7 @@ export {
   type BackupSource,
   readBackup,
   readHeader,
+  rereadRecords,
   verifyBackup,
   verifyChecksums,
 } from './reader.ts'

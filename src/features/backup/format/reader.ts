@@ -57,6 +57,20 @@ export async function* readBackup(format: RecordFormat, source: BackupSource): A
   }
 }
 
+/**
+ * Reads the records of some types again, one block at a time, from a backup that {@link verifyBackup} has accepted.
+ * @throws BackupFormatError
+ */
+export async function* rereadRecords(
+  format: RecordFormat,
+  source: BackupSource,
+  types: ReadonlySet<string>,
+): AsyncGenerator<BackupRecord[]> {
+  for await (const block of readBlocks(source)) {
+    if (block.type === 'records') yield decodeRecords(format, block.body, undefined, types)
+  }
+}
+
 /** A block whose checksums are valid. `bytes` is the offset of its end. */
 type CheckedBlock =
   | { type: 'header'; header: BackupHeader }

@@ -135,6 +135,7 @@ const QUEUED: RecordType<QueuedRecord> = {
     return { ...record, deadLetter: { ...deadLetter, failedAtMs: Math.max(0, convertMs(deadLetter.failedAtMs)) } }
   },
   orderProblem: queuedOrderProblem,
+  precheck: 'never',
 }
 
 /** This stage also restores the records of {@link SHARED_STAGE}, because all queues have the same child records. */
