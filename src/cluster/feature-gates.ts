@@ -27,7 +27,7 @@ export const FEATURE_GATES = {
   'bounded-purge': '0.9.0',
   /** Adds the option `cleanSession` to a bridge's record. */
   'clean-bridges': '0.9.0',
-  /** Adds `mayPack` to the command `insert`, and rows that hold several entries of a queue. */
+  /** Adds `mayPack` to the commands `insert` and `restore`, and rows that hold several entries of a queue. */
   'packed-queues': '0.9.0',
 } as const satisfies Record<string, string>
 

@@ -31,6 +31,8 @@ export interface CommandExtension {
   purgeUpTo: number | null
   /** In `restore`: the auth provider of the session's user (feature gate `session-providers`). */
   provider: string | null
+  /** In `restore`: the entries may be stored in packs (feature gate `packed-queues`). */
+  mayPack: boolean
   /** In `receive-digest`: the message's sound digest (since 0.8.0). */
   soundDigest: number | null
   /** In `detach`: the entries after this one were not sent, except for retained messages (since 0.8.0). */

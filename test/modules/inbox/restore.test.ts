@@ -104,3 +104,18 @@ test('a restored stream subscription keeps its position and gets no route', asyn
   expect(routed).toEqual(['a'])
   expect(await world.inbox.subscriptions(key)).toEqual([stream, ordinary])
 })
+
+test.for([false, true])('a restore stores packs only if its command allows them: %s', async (mayPack) => {
+  const world = new World()
+  const entries = Array.from({ length: 100 }, (_, at) => entry(at + 5))
+  const extension = mayPack ? { mayPack } : {}
+  await restore(world, 'c', { isLast: false, extension })
+  const before = world.keys
+  await restore(world, 'c', { isFirst: false, isLast: false, entries: entries.slice(0, 50), extension })
+  await restore(world, 'c', { isFirst: false, entries: entries.slice(50), extension })
+  // The two parts have the complete spans from 17 to 48, and from 65 to 96.
+  expect(world.keys - before).toBe(mayPack ? 100 - 4 * 15 : 100)
+  const client = world.open(await world.owner('c'))
+  await world.settle()
+  expect(client.seen).toEqual(entries.map(({ sequence }) => `m${sequence}`))
+})

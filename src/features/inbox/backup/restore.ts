@@ -157,7 +157,7 @@ async function restoreShared(
 ): Promise<SharedOutcome> {
   if (key === null) return { outcome: 'skipped' }
   if (owner.type === 'deadLetterQueue' && part.isFirst) await inbox.restore(key, admission(part))
-  return await inbox.merge(key, { ...part, extension: { keepsPlaces: true } })
+  return await inbox.merge(key, { ...part, extension: { ...part.extension, keepsPlaces: true } })
 }
 
 export function isQueueOwner(record: BackupRecord): record is QueueOwner {
@@ -180,6 +180,7 @@ function groupQueueOf(tenant: TenantId, filter: string): InboxKey | null {
  */
 function queuesOf(parts: RestoreParts, records: readonly BackupRecord[], options: RestoreOptions): Queue[] {
   const { backup, replace } = options
+  const mayPack = parts.meta.state.isOpen('packed-queues')
   const queues: Queue[] = []
   for (const record of records) {
     if (record.type === 'queued') {
@@ -194,7 +195,10 @@ function queuesOf(parts: RestoreParts, records: readonly BackupRecord[], options
       const session = record.type === 'session' ? sessionOf(record, parts) : null
       const isFirst = !options.continued || queues.length > 0
       queues.push({ owner: record, backup, replace, isFirst, isLast: true, session, subscriptions: [], entries: [] })
-      if (record.type === 'session' && record.provider) queues.at(-1)!.extension = { provider: record.provider }
+      const queue = queues.at(-1)!
+      if (mayPack) queue.extension = { mayPack }
+      if (record.type === 'session' && record.provider)
+        queue.extension = { ...queue.extension, provider: record.provider }
     }
   }
   if (options.unfinished && queues.length > 0) queues.at(-1)!.isLast = false

@@ -74,9 +74,10 @@ export function restore(txn: InboxTxn, command: RestoreCommand): RestoreResponse
   // after an interrupted restore, and the subscriptions that it made then must not be overwritten.
   const isUnused = session.attachment === 0
   if (isUnused) addSubscriptions(txn, inbox, session, command)
+  const mayPack = command.extension?.mayPack === true
   for (const entry of takeNew(mark, command)) {
-    if (isUnused) appendInPlace(txn, inbox, entry)
-    else append(txn, inbox, entry.value)
+    if (isUnused) appendInPlace(txn, inbox, entry, mayPack)
+    else append(txn, inbox, entry.value, mayPack)
   }
   inbox.restoreMark.set({ ...mark, heldUntilMs: isUnused ? Math.ceil(txn.nowMs) + HOLD_MS : 0 })
   if (!command.isLast) return respond(outcome)
@@ -212,7 +213,12 @@ function takeNew(mark: RestoreMark, { entries }: RestoreCommand): RestoredEntry[
  * Restores a queue entry into a session whose client has not connected since the restore began. An entry that was in
  * flight at the time of the backup keeps its packet id.
  */
-function appendInPlace(txn: InboxTxn, inbox: InboxState, { sequence, packetId, value }: RestoredEntry): void {
+function appendInPlace(
+  txn: InboxTxn,
+  inbox: InboxState,
+  { sequence, packetId, value }: RestoredEntry,
+  mayPack: boolean,
+): void {
   const queue = inbox.queue.get()!
   if (queue.tail === 0 && sequence < FIRST_SEQUENCE_MAX) queue.tail = sequence - 1
   if (packetId !== 0) queue.tail += (packetId - packetIdOf(queue.tail + 1) + PACKET_IDS) % PACKET_IDS
@@ -220,7 +226,7 @@ function appendInPlace(txn: InboxTxn, inbox: InboxState, { sequence, packetId, v
     queue.head = queue.tail + 1
     queue.window = queue.sentUpTo = queue.tail
   }
-  store(txn, inbox, queue, value)
+  store(txn, inbox, queue, value, mayPack)
   if (packetId !== 0) queue.window = queue.sentUpTo = queue.tail
 }
 
@@ -228,10 +234,10 @@ function appendInPlace(txn: InboxTxn, inbox: InboxState, { sequence, packetId, v
  * Appends a queue entry from a backup to the queue, as a new, unsent message. A QoS 2 entry that is already in the
  * PUBREL phase no longer holds a message, so it is skipped.
  */
-function append(txn: InboxTxn, inbox: InboxState, value: Uint8Array): void {
+function append(txn: InboxTxn, inbox: InboxState, value: Uint8Array, mayPack: boolean): void {
   if (isReleased(value)) return
   const queue = inbox.queue.get()!
-  const stored = store(txn, inbox, queue, value)
+  const stored = store(txn, inbox, queue, value, mayPack)
   if (!queue.attached) return
   const entry = decodeEntry(queue.tail, qosOf(value) === 0 ? 0 : packetIdOf(queue.tail), false, stored)
   txn.effects.push({ type: 'grown', name: inbox.name, incarnation: queue.incarnation, entry, bytes: value.length })
@@ -242,11 +248,14 @@ function store(
   inbox: InboxState,
   queue: QueueState,
   value: Uint8Array,
+  mayPack: boolean,
   sequence = ++queue.tail,
 ): Uint8Array {
   // Copy the encoded message before storing it, because it may be a view into the buffer of a Raft log entry.
   const copy = Buffer.from(value)
-  txn.putEntry(inbox, queue.incarnation, sequence, copy)
+  const entries = inbox.entries(queue.incarnation)
+  if (mayPack && sequence === queue.tail && !isReleased(copy)) entries.append(sequence, copy, false, true)
+  else entries.put(sequence, copy)
   txn.addUsage(queue, 1, copy.length)
   trackStored(queue, sequence, copy)
   inbox.queue.set(queue)
@@ -265,8 +274,9 @@ function restoreShared(txn: InboxTxn, inbox: InboxState, command: RestoreCommand
   if (command.extension?.keepsPlaces && inbox.isGroup && mark.sequence === 0) mark.placedTo = 0
   const entries = takeNew(mark, command)
   inbox.restoreMark.set(mark)
-  if (inbox.isGroup) appendToGroup(txn, { inbox, queue, group: inbox.group.get()! }, entries, mark)
-  else if (inbox.isConnector) for (const { value } of entries) append(txn, inbox, value)
+  const mayPack = command.extension?.mayPack === true
+  if (inbox.isGroup) appendToGroup(txn, { inbox, queue, group: inbox.group.get()! }, entries, mark, mayPack)
+  else if (inbox.isConnector) for (const { value } of entries) append(txn, inbox, value, mayPack)
   else for (const { value } of entries) appendDeadLetter(txn, inbox, queue, value)
   return entries.length === 0 && command.entries.length > 0 ? 'present' : 'restored'
 }
@@ -281,6 +291,7 @@ function appendToGroup(
   opened: GroupContext,
   entries: readonly RestoredEntry[],
   mark: RestoreMark,
+  mayPack: boolean,
 ): void {
   const { inbox, queue, group } = opened
   const idsInUse = new Map<string, Set<number>>()
@@ -297,7 +308,7 @@ function appendToGroup(
     }
     const ids = idsInUse.get(name)
     if (member === undefined || ids === undefined || ids.has(packetId)) {
-      if (!isReleased(value)) store(txn, inbox, queue, value, place(wanted))
+      if (!isReleased(value)) store(txn, inbox, queue, value, mayPack, place(wanted))
       continue
     }
     ids.add(packetId)
@@ -307,7 +318,7 @@ function appendToGroup(
       const waiting = txn.entry(inbox, queue.incarnation, sequence)
       if (waiting !== undefined) putReturned(txn, opened, sequence, orderingKeyIn(group, waiting))
     }
-    store(txn, inbox, queue, value, place(queue.tail + 1))
+    store(txn, inbox, queue, value, false, place(queue.tail + 1))
     queue.window = queue.tail
     assignmentsOf(opened, member).bind(queue.tail, packetId)
     member.assigned++
