@@ -98,7 +98,13 @@ export class Trial {
   /** The clients use the first two nodes, because the third is killed. */
   async #start(): Promise<void> {
     const { set, nodeOption, checkout } = this.#options
-    this.#cluster = await LocalCluster.start({ nodes: NODES, set, nodeOptions: nodeOption, checkout, msMax: READY_MS_MAX })
+    this.#cluster = await LocalCluster.start({
+      nodes: NODES,
+      set,
+      nodeOptions: nodeOption,
+      checkout,
+      msMax: READY_MS_MAX,
+    })
     const addresses = this.#cluster.nodes.slice(0, -1).map(({ target: { host, port } }) => ({ host, port }))
     this.#load = new QueueLoad(addresses, { ...this.#options, ...CLIENTS, messages: this.#messages })
   }
