@@ -151,8 +151,7 @@ export class BrokerNode implements NodeParts {
     followRegistry(this, disk.addressBook)
     this.storedSettings = this.#followSettings()
     stops.push(() => this.storedSettings.stop())
-    this.bans = new BanList(this.ranges.records, civilClock(clock), cluster.overlay.keys)
-    if (disk.lossy || disk.isRebuilding) this.bans.assumeBans()
+    this.bans = new BanList(this.ranges.records, civilClock(clock))
 
     this.dataPlane = this.#startDataPlane()
     stops.push(() => this.dataPlane.stop(budget.msFor('dataPlane')))

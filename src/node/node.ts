@@ -77,7 +77,6 @@ async function openDisk(setup: ProcessSetup): Promise<WatchedDisk> {
   return {
     engine,
     lossy,
-    isRebuilding: repair.record.phase === 'rebuilding',
     repair: files === null ? undefined : repair,
     incarnations: new StoredIncarnations(dataPath, repair.record),
     succession: new SuccessionFile(dataPath, log),

@@ -2,7 +2,6 @@
  * Warns of rules on source networks where a proxy hides the clients' addresses. It needs evidence: the Helm chart's
  * statement, or a proxy's header. Many clients with one address are no evidence, because a site may use NAT.
  */
-import type { BanGossip } from '../auth/bans/ban-list.ts'
 import type { Logger } from '../base/logging.ts'
 import { parseAddress, parseRange } from '../base/net/ip-ranges.ts'
 import { listenerProviders } from '../config/auth-providers.ts'
@@ -18,7 +17,7 @@ const PROXY = 'a proxy that sends X-Forwarded-For is not in trustedProxies; add 
 
 interface Parts {
   config: Config
-  cluster: { overlay: { keys: Pick<BanGossip, 'set' | 'entries'> } }
+  cluster: { overlay: { keys: { set(key: string, value: Uint8Array): void; entries(prefix: string): readonly unknown[] } } }
   log: Pick<Logger, 'warn'>
 }
 

@@ -40,8 +40,6 @@ export interface DiskPort {
   engine: Engine
   /** True if the disk has lost writes that the node had already acknowledged. */
   lossy: boolean
-  /** True if the store is being filled again after a repair. */
-  isRebuilding: boolean
   repair: RepairPort | undefined
   incarnations: Incarnations
   succession: SuccessionStore

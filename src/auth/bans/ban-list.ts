@@ -22,19 +22,6 @@ export interface BanSubject {
   identity: { tenant: string; user: string } | null
 }
 
-/** Access to the key-value entries that nodes gossip. `entries` returns those of all nodes, including this one. */
-export interface BanGossip {
-  set(key: string, value: Uint8Array): void
-  delete(key: string): void
-  entries(prefix: string): readonly unknown[]
-}
-
-/**
- * A node sets this gossip key while its replica of the ban records contains any ban. Nodes that have not loaded the
- * records yet learn from it that the cluster has bans.
- */
-const HAS_BANS_KEY = 'bans'
-
 /**
  * Checks clients against the bans in this node's replica of the ban records. A tenant's bans are loaded into memory on
  * first use. A check costs one lookup for each kind of ban, and one for each CIDR prefix length that the address bans
@@ -48,42 +35,22 @@ export class BanList {
   generation = 0
   readonly #records: RecordReader
   readonly #clock: Clock
-  readonly #gossip: BanGossip
   /** The loaded bans by tenant, with '' for the cluster-wide ones. A tenant without bans has no entry. */
   readonly #scopes = new Map<string, Scope>()
-  /** Whether the cluster had any bans when this node could last read its replica of the ban records. */
+  /** False if the replica has no bans, so that a check reads nothing. */
   #hasBans = false
   readonly #waiting = new Set<() => void>()
 
-  constructor(records: RecordReader, clock: Clock, gossip: BanGossip) {
+  constructor(records: RecordReader, clock: Clock) {
     this.#records = records
-    this.#gossip = gossip
     this.#clock = clock
     records.watch((changed) => this.#onChange(changed))
-    this.#announce()
+    this.#countBans()
   }
 
   /** True once this node can read its replica of the stored records, which include the bans. */
   get loaded(): boolean {
     return this.#records.loaded
-  }
-
-  /**
-   * True if the cluster has bans according to gossip, but this node has not loaded them yet. In a cluster without bans,
-   * clients are admitted immediately and checked once loading is done.
-   */
-  get missing(): boolean {
-    return !this.#records.loaded && this.#gossip.entries(HAS_BANS_KEY).length > 0
-  }
-
-  /**
-   * Assumes that the cluster has bans until the records are loaded. A node that has lost its store calls this, because it
-   * may get a CONNECT before any gossip. Its workers receive the assumption through gossip.
-   */
-  assumeBans(): void {
-    if (this.#records.loaded) return
-    this.#hasBans = true
-    this.#gossip.set(HAS_BANS_KEY, Uint8Array.of(1))
   }
 
   /** Resolves when this node's replica of the ban records is loaded, or after `msMax` at the latest. */
@@ -158,7 +125,7 @@ export class BanList {
     const keys = changed?.filter(({ table }) => table === 'bans')
     if (keys?.length === 0) return
     this.generation++
-    this.#announce()
+    this.#countBans()
     if (keys === undefined || !this.#records.loaded) this.#scopes.clear()
     for (const key of keys ?? []) {
       const scope = this.#scopes.get(key.tenant)
@@ -171,17 +138,8 @@ export class BanList {
     if (this.#records.loaded) for (const done of this.#waiting) done()
   }
 
-  /**
-   * Announces through gossip whether the cluster has any bans. A node that has not loaded the ban records yet uses this
-   * to decide whether it can admit clients without them.
-   */
-  #announce(): void {
-    if (!this.#records.loaded) return
-    const hasBans = this.#records.count('bans') > 0
-    if (hasBans === this.#hasBans) return
-    this.#hasBans = hasBans
-    if (hasBans) this.#gossip.set(HAS_BANS_KEY, Uint8Array.of(1))
-    else this.#gossip.delete(HAS_BANS_KEY)
+  #countBans(): void {
+    this.#hasBans = this.#records.loaded && this.#records.count('bans') > 0
   }
 }
 

@@ -2,7 +2,7 @@ import { type Clock, within } from '../../base/time/clock.ts'
 import type { NodeId } from '../../domain/ids.ts'
 import type { MetaObserver } from '../meta/index.ts'
 
-/** A CONNECT waits for the metadata only this long after the node's start, so that a node that reaches no seed serves clients. */
+/** A CONNECT waits for the metadata only this long after the node's start, so that a node that reaches no seed refuses clients quickly. */
 const EXPECTED_MS = 3_000
 const POLL_MS = 20
 

@@ -411,10 +411,6 @@ export class Inbound implements PublishHandler, PublishHome {
     const { packetId } = view
     const qos = view.qos as QoS
     this.#run?.deliver()
-    // The cluster metadata may yet show that the topic is an ordinary one, so the refusal must be temporary.
-    if (qos > 0 && this.deps.exclusions.lacksMetadata) {
-      return void this.client.disconnect(REASON.SERVER_BUSY, 'This node has not joined its cluster yet: retry')
-    }
     this.#loader.count()
     if (prefix?.kind === 'storing') prefix.refused(tenant, { topic, qos, publisher: clientId }, error)
     if (qos === 0) return

@@ -150,13 +150,13 @@ export async function attach(
     const key = { tenant: client.tenant, inbox: agreement.clientId as InboxId }
     // First wait until the range that stores the session is reachable. A node that is cut off from the cluster then
     // refuses the client after one timeout, instead of one per step.
-    const hasPresence = needsPresence(deps, client.tenant, client.session.settings!, agreement.clientId)
+    const hasPresence = deps.presenceClients.records(client.tenant, client.session.settings!, agreement.clientId)
     const isStored = hasPresence || needsStoredSession(agreement, connect)
     if (isStored) await deps.inbox.ready(key, READY_MS)
     if (earlySettings !== null && (isStored || (earlySettings.forceTransient && !agreement.cleanStart))) {
       // The limits and the expiry that were negotiated would replace those of the stored session.
       await deps.exclusions.catchUp(SETTINGS_MS)
-      if (deps.exclusions.lacksMetadata || !sameStoredSettings(earlySettings, deps.settings.of(client.tenant)))
+      if (!sameStoredSettings(earlySettings, deps.settings.of(client.tenant)))
         return SETTINGS_UNKNOWN
     }
     // Access is decided before the takeover, so that a refused client does not disconnect the owner.
@@ -379,16 +379,6 @@ async function keepAllowed(
   await deps.inbox.unsubscribe(owner, filters)
   void deps.routes.remove(owner, owner.incarnation, denied)
   return subscriptions.filter(({ filter }) => !filters.includes(filter))
-}
-
-/** Whether a connection of this client must be recorded as online. A node that has not reached its cluster records none. */
-export function needsPresence(
-  { exclusions, presenceClients }: Dependencies<'exclusions' | 'presenceClients'>,
-  tenant: TenantId,
-  settings: TenantSettings,
-  clientId: string,
-): boolean {
-  return presenceClients.records(tenant, settings, clientId) && !exclusions.lacksMetadata
 }
 
 /** Whether the session must be kept in the replicated session store, because it has an expiry interval or a will. */

@@ -28,7 +28,7 @@ const OTHER_NETWORK: Refusal = {
 }
 const NOT_LOADED: Refusal = {
   reasonCode: REASON.SERVER_UNAVAILABLE,
-  reason: 'This node has not loaded the ban list of the cluster yet',
+  reason: 'This node has not received the bans and settings of its cluster yet',
 }
 
 /** Whether a client was refused for the state of its tenant. */
@@ -64,8 +64,6 @@ export class Exclusions {
   readonly #metadata: Metadata
   readonly #barriers: Barriers | undefined
   readonly #addresses: AddressObserver | undefined
-  /** The clients that were admitted while the metadata was missing. */
-  readonly #early = new WeakSet<Connecting>()
   /** The listeners that use TLS, by name. */
   #listeners = new Map<string, Listener>()
 
@@ -81,11 +79,11 @@ export class Exclusions {
   }
 
   /**
-   * A number that changes when the bans, barriers or tenants' states change, the metadata arrives or a listener's CAs or CRLs change. Open connections must
+   * A number that changes when the bans, barriers or tenants' states change, or a listener's CAs or CRLs change. Open connections must
    * then be checked again.
    */
   get generation(): number {
-    let generation = (this.#bans?.generation ?? 0) + (this.#barriers?.revision ?? 0) + (this.#metadata.missing ? 0 : 1)
+    let generation = (this.#bans?.generation ?? 0) + (this.#barriers?.revision ?? 0)
     for (const { trust } of this.#listeners.values()) generation += trust!.generation
     return generation
   }
@@ -95,17 +93,18 @@ export class Exclusions {
    * calling {@link admit}. Otherwise returns null.
    */
   loading(): Promise<void> | null {
-    return this.#bans?.missing ? this.#bans.whenLoaded(LOAD_MS_MAX) : this.#metadata.arrival()
+    // The replica is also unavailable while a snapshot replaces it.
+    const isReplaced = !this.#metadata.missing && this.#bans?.loaded === false
+    return isReplaced ? this.#bans!.whenLoaded(LOAD_MS_MAX) : this.#metadata.arrival()
   }
 
   /**
-   * Like {@link check}, but also refuses every client until this node has loaded the cluster's bans, because it cannot
-   * yet determine which clients are banned.
+   * Like {@link check}, but also refuses every client while this node lacks the cluster's metadata, because it cannot
+   * determine which clients are banned and which tenants are suspended.
    */
   admit(client: Connecting, identity: Identity): Refusal | null {
-    if (this.#metadata.missing) this.#early.add(client)
     this.#addresses?.loggedIn(client.socket, currentLimits(identity)?.networks)
-    return this.#bans?.missing ? NOT_LOADED : this.check(client, identity)
+    return this.#metadata.missing || this.#bans?.loaded === false ? NOT_LOADED : this.check(client, identity)
   }
 
   /**
@@ -132,11 +131,6 @@ export class Exclusions {
   /** Resolves when {@link isBehind} is false, or after `msMax`. */
   async catchUp(msMax: number): Promise<void> {
     await this.#metadata.current?.wait(msMax)
-  }
-
-  /** Whether the client was admitted before the metadata arrived. Returns true only once, and only after the arrival. */
-  wasAdmittedEarly(client: Connecting): boolean {
-    return !this.#metadata.missing && this.#early.delete(client)
   }
 
   /**

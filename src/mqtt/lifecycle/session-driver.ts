@@ -39,7 +39,7 @@ import { Session } from '../session/session.ts'
 import { closeForLostSession } from '../subscriptions/persistent-subscriptions.ts'
 import { type SubscriptionDependencies, SubscriptionHandler } from '../subscriptions/subscription-handler.ts'
 import { Arrival, type ArrivalDependencies, type Arriving } from './arrival.ts'
-import { type AttachDependencies, type AttachingClient, attach, needsPresence } from './attach.ts'
+import { type AttachDependencies, type AttachingClient, attach } from './attach.ts'
 import { applyListener, imposedClientId, toAuthRequest } from './auth-request.ts'
 import { ClosedPublisher, followEarlier, inputAfter, SETTLE_MS } from './closed-publisher.ts'
 import { isForTenantState } from './exclusions.ts'
@@ -494,7 +494,7 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   enforceExclusions(): void {
     const { state, identity } = this.#session
     if (identity === null || (state === 'closed' && !this.isFinishing)) return
-    const refusal = this.#deps.exclusions.check(this, identity) ?? this.#checkPresence(identity.tenant)
+    const refusal = this.#deps.exclusions.check(this, identity)
     if (refusal === null) return
     if (state !== 'closed') this.step({ type: state === 'open' ? 'end' : 'refused', ...refusal })
     // The close may have had another reason, such as a violation that was waiting for these publishes.
@@ -503,14 +503,6 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
 
   #discardIfExpelled(reasonCode: number): void {
     if (inputAfter({ initiator: 'broker', reasonCode }) === 'expelled') this.discardPublishes()
-  }
-
-  /** Presence is recorded only at CONNECT, so a client that connected before this node knew of it must connect again. */
-  #checkPresence(tenant: TenantId): Refusal | null {
-    const { exclusions, settings } = this.#deps
-    if (!exclusions.wasAdmittedEarly(this) || this.#hasPresence) return null
-    if (!needsPresence(this.#deps, tenant, settings.of(tenant), this.clientId)) return null
-    return { reasonCode: REASON.SERVER_BUSY, reason: 'This node has joined a cluster that records presence: reconnect' }
   }
 
   /** Applies changed tenant settings to this client. */

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { encodeBan } from '../../../src/auth/bans/records.ts'
 import { silentLogger } from '../../../src/base/logging.ts'
 import type { TenantId } from '../../../src/domain/ids.ts'
 import { SettingsAdmin } from '../../../src/features/tenant/settings-admin.ts'
@@ -50,22 +51,20 @@ test.each([1, 2, 3])('clients that connect while a node joins all have presence,
   expect(new Set(online.map(({ clientId }) => clientId))).toEqual(new Set(['watcher', ...ids]))
 })
 
-test('a node that reaches no seed admits clients, and later disconnects only those that lack their presence', async () => {
-  const { it, world, joiner } = await beforeJoin(1)
+test('a new node that reaches no seed admits no client, because any may be banned', async () => {
+  const { it, world, founder, joiner } = await beforeJoin(1)
+  const terms = { reason: '', createdMs: 0, expiresMs: null }
+  const ban = encodeBan({ tenant: TENANT, kind: 'client', value: 'banned', ...terms })
+  await world.resolve(founder.node!.ranges.records.write([ban]))
   it.isolate(joiner)
   it.start(joiner)
-  const watched = await connected(it, joiner, { id: 'watched' })
-  const other = await connected(it, joiner, { id: 'other', username: 'other/u' })
-  const excluded = await connected(it, joiner, { id: 'script' })
-  const codes: unknown[] = []
-  watched.onPacket = (packet) => codes.push(packet.cmd === 'disconnect' && packet.reasonCode)
-  expect(joiner.node!.ready).toBe(false)
+  await it.untilListening(joiner)
+  const codeOf = async (id: string) => (await world.resolve(new ScriptedClient(it, joiner).connect(id))).code
+  expect([await codeOf('banned'), await codeOf('other')]).toEqual(Array(2).fill(REASON.SERVER_UNAVAILABLE))
 
   it.heal()
   await it.untilReady()
-  await world.run(2_000)
-  expect(codes).toEqual([REASON.SERVER_BUSY])
-  expect([other.closed, excluded.closed]).toEqual([false, false])
+  expect([await codeOf('banned'), await codeOf('other')]).toEqual([REASON.BANNED, 0])
 })
 
 test('a restarted node has the metadata without any other node', async () => {

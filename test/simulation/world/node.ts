@@ -28,7 +28,7 @@ import type { BrokerWorld } from './world.ts'
 const NO_GOSSIP_STATE: SavedState = { clusterName: 'sim', incarnation: 0, cluster: null, peers: [], left: false }
 export const STOP_SECONDS_MAX = DEFAULT_CONFIG.node.stopSecondsMax
 
-export type Storage = Pick<WatchedDisk, 'engine' | 'lossy' | 'isRebuilding' | 'repair' | 'watch'>
+export type Storage = Pick<WatchedDisk, 'engine' | 'lossy' | 'repair' | 'watch'>
 
 /** One simulated machine, with the state that survives the end of its process. */
 export class Machine {
@@ -68,7 +68,6 @@ export class Machine {
   storage = (engine: Engine): Storage => ({
     engine,
     lossy: false,
-    isRebuilding: false,
     repair: undefined,
     watch: () => {},
   })

@@ -140,7 +140,7 @@ test('without a hold, the prefixes stay ordinary until the check is done, which 
   expect(featuresOf(only, TENANT)).toEqual([true, true])
 })
 
-test('a new cluster has the features at every moment, and a node without metadata drops no message', async () => {
+test('a new cluster has the features at every moment, and a node without metadata takes no client', async () => {
   const it = new BrokerWorld({ seed: 1, nodes: 2 })
   const [founder, joiner] = it.machines as [Machine, Machine]
   it.start(founder)
@@ -152,8 +152,8 @@ test('a new cluster has the features at every moment, and a node without metadat
 
   it.isolate(joiner)
   it.start(joiner)
-  const client = await connected(it, joiner, { id: 'early' })
-  expect((await it.world.resolve(client.publish('$delayed/orders', 'x'))).code).toBe(REASON.SERVER_BUSY)
+  await it.untilListening(joiner)
+  expect((await it.world.resolve(new ScriptedClient(it, joiner).connect('early'))).code).toBe(REASON.SERVER_UNAVAILABLE)
 })
 
 test('a node whose copy of the metadata lags records no check for a gate that may have opened since', async () => {

@@ -14,8 +14,6 @@ const username = `${PRESENCE_TENANT}/u`
 interface Link {
   client: ScriptedClient
   isAccepted: boolean
-  /** Its node lacked the cluster metadata. Such a connection may leave no state, provided that it ends. */
-  isEarly: boolean
 }
 
 /** One subscriber of all states, which reconnects whenever its connection ends. */
@@ -129,7 +127,7 @@ export class PresenceCheck {
       const open = links.filter(({ client }) => !client.closed)
       if (open.some(({ isAccepted }) => !isAccepted)) return `M12: ${id} has no CONNACK`
       const isOnline = open.length > 0
-      const isKnown = isOnline || links.some(({ isAccepted, isEarly }) => isAccepted && !isEarly)
+      const isKnown = isOnline || links.some(({ isAccepted }) => isAccepted)
       for (const { name, states } of this.#watchers) {
         const state = states.get(id)
         if (state === undefined ? !isKnown : state.online === isOnline) continue
@@ -156,8 +154,7 @@ export class PresenceCheck {
     if (action === 'disconnect' || action === 'cut') links.at(-1)?.client.leave(action)
     else if (up.length > 0) {
       const machine = oneOf(random, up)
-      const isEarly = machine.node!.ranges.metadata.missing
-      const link = { client: new ScriptedClient(this.#it, machine), isAccepted: false, isEarly }
+      const link = { client: new ScriptedClient(this.#it, machine), isAccepted: false }
       links.push(link)
       const session = action === 'clean' ? {} : { ...PERSISTENT_SESSION, clean: action === 'clean start' }
       void link.client.connect(id, { username, ...session }).then(({ code }) => {

@@ -9,14 +9,10 @@ import { LOADED_METADATA } from '../../../support/cluster-of-one.ts'
 import { MemoryRecords } from '../../../support/memory-records.ts'
 import { ManualClock } from '../../plugin/helpers.ts'
 
-function setUp(keys = new Set<string>()) {
+function setUp() {
   const records = new MemoryRecords()
   const clock = new ManualClock()
-  const bans = new BanList(records, clock, {
-    set: (key) => keys.add(key),
-    delete: (key) => keys.delete(key),
-    entries: (prefix) => [...keys].filter((key) => key.startsWith(prefix)),
-  })
+  const bans = new BanList(records, clock)
   const admin = new BanAdmin(records, bans, clock)
   const identity = { tenant: 'acme', user: 'alice' }
   const match = (fields: Partial<BanSubject> = {}) =>
@@ -110,21 +106,17 @@ test('a full list refuses a new ban, but not a change', async () => {
   await expect(ban('client', 'c1', 5)).resolves.toMatchObject({ expiresMs: 1_005_000 })
 })
 
-test('without a replica, a login is admitted unless some node has seen a ban', async () => {
-  const keys = new Set<string>()
-  const [joining, member] = [setUp(keys), setUp(keys)]
-  const exclusions = new Exclusions(joining.bans, LOADED_METADATA)
+test('a node that knows of no ban still refuses logins without a complete replica', () => {
+  const { records, bans } = setUp()
+  const metadata = { ...LOADED_METADATA, missing: true }
+  const exclusions = new Exclusions(bans, metadata)
   const client = { clientId: 'c', socket: { remoteAddress: '', certificate: null } as ConnectionInfo }
   const admit = () => exclusions.admit(client, { tenant: 'acme', user: '' } as Identity)?.reasonCode
-  joining.records.setLoaded(false)
-  expect([exclusions.loading(), admit()]).toEqual([null, undefined])
-  await member.ban('client', 'other')
   expect(admit()).toBe(0x88)
-  member.records.setLoaded(false)
-  expect([admit(), member.bans.missing]).toEqual([0x88, true])
-  member.records.setLoaded(true)
-  await member.admin.remove({ tenant: 'acme', kind: 'client', value: 'other' })
+  metadata.missing = false
   expect([exclusions.loading(), admit()]).toEqual([null, undefined])
+  records.setLoaded(false)
+  expect(admit()).toBe(0x88)
 })
 
 test('without a replica of a cluster that has bans, a login waits for it and is then refused as unavailable', async () => {

@@ -15,7 +15,7 @@ const due = { tenant, sender, message: { publisher: 'c', topic: 't' } } as Delay
 function setUp(overrides: object = {}) {
   const records = new MemoryRecords()
   const clock = new ManualClock()
-  const bans = new BanList(records, clock, { set: () => {}, delete: () => {}, entries: () => [] })
+  const bans = new BanList(records, clock)
   const dist = { hasMatchLease: () => true, awaitMatchLease: () => {} }
   const outlet = delayedOutlet({
     scheduler: realScheduler({ monotonic: () => 0 }),

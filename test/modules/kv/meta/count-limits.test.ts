@@ -90,7 +90,7 @@ const KINDS: Record<string, (it: ReturnType<typeof scene>) => (name: string) => 
   },
   bans({ records, fillTable }) {
     fillTable('bans', BAN_LIMITS.bansMax - 3)
-    const list = new BanList(records, clock, { set: () => {}, delete: () => {}, entries: () => [] })
+    const list = new BanList(records, clock)
     return (value) => new BanAdmin(records, list, clock).set({ tenant: 'acme', kind: 'client', value }, {}, 'tenant')
   },
   connectors({ meta, local, fillSection }) {

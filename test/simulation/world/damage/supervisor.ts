@@ -95,7 +95,6 @@ export class Supervisor {
       engine: this.#engine,
       lossy: this.#isLossy,
       repair,
-      isRebuilding: repair.record.phase === 'rebuilding',
       watch: (parts) => this.#watch(parts),
     }
   }
