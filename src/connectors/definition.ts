@@ -13,13 +13,13 @@ import {
   type ScalarOption,
 } from '../base/options/option.ts'
 import { describeAllowed, findChoice, parseOption } from '../base/options/option-value.ts'
-import { MASK, maskUrls } from '../base/text/redaction.ts'
+import { MASK } from '../base/text/redaction.ts'
 import { isTenantName } from '../domain/ids.ts'
 import { isShared, isValidTopicFilter } from '../domain/topic.ts'
 import type { ConnectorDefinition } from './contract.ts'
 import { CLIENT_EVENT_TYPES, clientEventTypes } from './event-types.ts'
 import { CONNECTOR_TYPES, KIND_LABELS, KINDS, kindOf } from './kinds.ts'
-import { maskHeader, unmaskHeaders, unmaskUrls } from './masks.ts'
+import { maskConnectorUrls, maskHeader, secretPathOf, unmaskHeaders, unmaskUrls } from './masks.ts'
 import { COMMON_OPTIONS, type DefinitionProblem } from './options.ts'
 
 /** Maximum connectors in a cluster. */
@@ -173,7 +173,8 @@ function secretsOf(table: OptionTable, values: Values, urlHasNoToken: boolean): 
       ...encoded.map((text) => unescapeUrl(text)),
       ...urls.flatMap((url) => [...url.searchParams.values()]),
     ]
-    return [...encoded, ...decoded]
+    const betweenPlaceholders = texts.flatMap((text) => secretPathOf(text).split(/\{[^}]*\}/))
+    return [...encoded, ...decoded, ...betweenPlaceholders]
   })
 }
 
@@ -310,7 +311,7 @@ function redactTable(table: OptionTable, values: Values): Values {
 function redactValue(spec: OptionSpec, value: unknown): unknown {
   if (spec.type === 'group') return redactTable(spec.options, value as Values)
   if (spec.type === 'records') return (value as Values[]).map((entry) => redactTable(spec.entries, entry))
-  if (!isSecret(spec) || value === null) return maskUrls(value)
+  if (!isSecret(spec) || value === null) return maskConnectorUrls(value)
   return Array.isArray(value) ? value.map(maskHeader) : MASK
 }
 

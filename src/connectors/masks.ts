@@ -1,11 +1,29 @@
 /**
- * Masks the headers of a connector, and puts stored secrets in place of the masks that an update sends back. A mask is
+ * Masks the headers and URLs of a connector, and puts stored secrets in place of the masks that an update sends back. A mask is
  * matched by what is shown beside it, never by its position alone. Where it has no single match, the result is undefined.
  */
-import { MASK, maskUrl } from '../base/text/redaction.ts'
+import { MASK, maskUrls } from '../base/text/redaction.ts'
 
 /** In an HTTP or WebSocket URL, a backslash ends the host as a slash does, so it cannot be part of the user information. */
 const URL_PARTS = /^([^:/]+:\/\/)([^/\\?#]*@)?([^/?#]*)([^?#]*)(.*)$/s
+
+/** Returns the path of an HTTP URL, or ''. The path of a webhook is often its only credential, however short it is. */
+export function secretPathOf(url: string): string {
+  const parts = partsOf(url)
+  return parts !== null && /^https?:/.test(url) && parts.path !== '/' ? parts.path : ''
+}
+
+/** Masks the credentials and the secret path of a value that is a URL, or of the URLs in a list. */
+export function maskConnectorUrls(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(maskConnectorUrls)
+  const masked = maskUrls(value)
+  if (typeof masked !== 'string' || secretPathOf(masked) === '') return masked
+  return masked.replace(URL_PARTS, `$1$2$3/${MASK}$5`)
+}
+
+function maskUrl(url: string): string {
+  return maskConnectorUrls(url) as string
+}
 
 /** Masks the value of a `Name: value` line. */
 export function maskHeader(line: string): string {
@@ -36,7 +54,7 @@ interface UrlParts {
   server: string
   /** Empty, or with its `@`. */
   user: string
-  segments: string[]
+  path: string
   /** The parameters of the query and the fragment, each with the separator before it. */
   parameters: string[]
 }
@@ -44,18 +62,18 @@ interface UrlParts {
 function partsOf(url: string): UrlParts | null {
   const [, scheme, user = '', host, path = '', query = ''] = URL_PARTS.exec(url) ?? []
   if (scheme === undefined) return null
-  return { server: scheme + host, user, segments: path.split('/'), parameters: query.match(/[?&#][^&#]*/g) ?? [] }
+  return { server: scheme + host, user, path, parameters: query.match(/[?&#][^&#]*/g) ?? [] }
 }
 
 function unmaskParts(edited: UrlParts, stored: UrlParts): string | undefined {
   const after = (start: string) => (part: string) => maskUrl(start + part).slice(start.length)
   const bare = ({ parameters }: UrlParts) => parameters.map((parameter) => parameter.slice(1))
   const [user] = unmaskItems([edited.user], [stored.user], (text) => text && `${MASK}@`)
-  const segments = unmaskItems(edited.segments, stored.segments, after('x://h/'))
+  const [path] = unmaskItems([edited.path], [stored.path], after(stored.server))
   const parameters = unmaskItems(bare(edited), bare(stored), after('x://h/?'))
-  if ([user, ...segments, ...parameters].includes(undefined)) return undefined
+  if ([user, path, ...parameters].includes(undefined)) return undefined
   const query = parameters.map((parameter, index) => edited.parameters[index]![0]! + parameter)
-  return edited.server.replace('://', () => `://${user}`) + segments.join('/') + query.join('')
+  return edited.server.replace('://', () => `://${user}`) + path + query.join('')
 }
 
 /** Items that look the same when masked are matched in their order, and only if none of them was added or removed. */

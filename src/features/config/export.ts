@@ -8,7 +8,7 @@ import { yaml } from '../../base/io/libraries.ts'
 import { isMapping } from '../../base/options/mapping.ts'
 import { entryOptions, isSecret, type OptionSpec, type OptionTable } from '../../base/options/option.ts'
 import { formatInteger } from '../../base/options/option-value.ts'
-import { maskUrls } from '../../base/text/redaction.ts'
+import { maskConnectorUrls } from '../../connectors/masks.ts'
 import { SCHEMA } from '../../config/schema.ts'
 import { CONNECTOR_KIND } from '../../connectors/manager/records.ts'
 import { DEFAULT_TENANT, type TenantId } from '../../domain/ids.ts'
@@ -197,7 +197,7 @@ class ConfigExport {
       return text === String(value) ? value : text
     }
     // Only a connector's URL can hold a secret. Other text that looks like one, such as a topic, stays.
-    const hasSecret = isSecret(spec) || (path[0] === 'connectors' && !isDeepStrictEqual(maskUrls(value), value))
+    const hasSecret = isSecret(spec) || (path[0] === 'connectors' && !isDeepStrictEqual(maskConnectorUrls(value), value))
     return hasSecret ? this.#reference(path) : escaped(value)
   }
 

@@ -37,7 +37,7 @@ describe('secrets in rules and URLs', () => {
     (query) => {
       const definition = parseDefinition({ ...HOOK, url: HOOK.url + query })
       const shown = redactDefinition(definition)
-      expect(shown.url).toMatch(/^http:\/\/127.0.0.1:1\/in\?/)
+      expect(shown.url).toMatch(/^http:\/\/127.0.0.1:1\/\*{8}\?/)
       expect(shown.url + maskSecrets(definition, query)).not.toContain('hush')
       expect(parseDefinition(shown, definition)).toEqual(definition)
     },
@@ -102,6 +102,17 @@ describe('secrets', () => {
     expect(maskSecrets(hook, 'bad token-1, token-2 or query-key')).toBe(`bad ${MASK}, ${MASK} or ${MASK}`)
   })
 
+  test.each([
+    ['https://h/hooks/catch/12/abcde/', `https://h/${MASK}`, '/hooks/catch/12/abcde/'],
+    ['http://u:p@h:81/hush?a=1', `http://${MASK}@h:81/${MASK}?a=${MASK}`, '/hush'],
+    ['https://h/hush/{topic}', `https://h/${MASK}`, '/hush/'],
+  ])('include the path of %s', (url, shown, echoed) => {
+    const stored = parseDefinition({ ...HOOK, url })
+    expect(redactDefinition(stored).url).toBe(shown)
+    expect(maskSecrets(stored, `Cannot POST ${echoed}`)).toBe(`Cannot POST ${MASK}`)
+    expect(parseDefinition(redactDefinition(stored), stored)).toEqual(stored)
+  })
+
   test('survive an update that omits or masks them, and null removes them', () => {
     expect(parseDefinition(redactDefinition(hook), hook)).toEqual(hook)
     expect(parseDefinition({ ...BRIDGE, password: undefined }, bridge)).toEqual(bridge)
@@ -129,12 +140,13 @@ describe('secrets', () => {
   })
 
   test.each([
-    ['*@h/v2/*?key=*&id=*', 'u:p@h/v2/T0000000000000000000001?key=k&id=7'],
+    ['*@h/*?key=*&new=1', 'u:p@h/in/T0000000000000000000001?key=k&new=1'],
+    ['*@h/v2/*?key=*&id=*', null],
     ['h/other?new=1&id=*&key=*', 'h/other?new=1&id=7&key=k'],
     ['*@h/', 'u:p@h/'],
     ['h/in?renamed=*', null],
     ['h/in/*/*', null],
-    ['*@other/in/*?key=*&id=*', null],
+    ['*@other/*?key=*&id=*', null],
     ['h.example/in?key=*', null],
     ['other\\@h/in?key=*', null],
   ])('of a URL are kept on the same server: %s', (given, kept) => {

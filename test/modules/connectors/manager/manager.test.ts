@@ -7,7 +7,7 @@ import { NO_LIMIT } from '../../../../src/domain/queue-limits.ts'
 import { FakeCluster } from './cluster.ts'
 
 const HOOK = { type: 'http', url: 'http://127.0.0.1:1/a', headers: ['X-Key: hunter22'], out: [{ filter: 'a/#' }] }
-const OTHER = { ...HOOK, url: 'http://127.0.0.1:1/b' }
+const OTHER = { ...HOOK, url: 'http://127.0.0.1:2/' }
 const failure = (code: string, text = '') => ({ code, message: expect.stringContaining(text) })
 
 let cluster: FakeCluster

@@ -75,7 +75,7 @@ export function concurrentTests(harness: Harness): void {
     const page = await open('/connectors/hook/edit')
     expect(await field(page, 'Headers').inputValue()).toBe('X-First: ********\nX-Second: ********')
     await field(page, 'Headers').fill('X-Second: ********')
-    await field(page, 'URL').fill((await field(page, 'URL').inputValue()).replace('/v1', '/v2'))
+    await field(page, 'URL').fill((await field(page, 'URL').inputValue()).replace('/********', '/v2'))
     await saveOver(
       page,
       '/connectors/hook',
