@@ -16,6 +16,8 @@ export interface FileRules {
 export interface FileSubject extends AclSubject {
   /** How the client authenticated. A guest has only claimed its user name. */
   by: 'password' | 'certificate' | 'anonymous' | 'guest'
+  /** For a stored user's client, the hash that its password matched. Its access ends when the user has another. */
+  passwordHash?: string
 }
 
 /**

@@ -7,24 +7,27 @@ import { userKey } from '../users-file.ts'
 import { type Policy, TenantPolicies } from './policy.ts'
 import { DEFAULT_ROLE, decodeUser, type User } from './records.ts'
 
+type Login = Pick<User, 'disabled' | 'clientId' | 'passwordHash'>
+
 /** A snapshot of a user's permissions. When the user or its roles change, a new object replaces this one. */
 export class UserRules implements FileRules {
-  readonly #user: Pick<User, 'disabled' | 'clientId'> | null
+  readonly #user: Login | null
   readonly #policy: Policy
   readonly #limits: ClientLimits | undefined
   /** The compiled ACL, if it is the same for all clients of the user. */
   #shared: ClientAcl | null = null
 
   /** @param user null if the user does not exist */
-  constructor(user: Pick<User, 'disabled' | 'clientId'> | null, policy: Policy, limits?: ClientLimits) {
-    this.#user = user && { disabled: user.disabled, clientId: user.clientId }
+  constructor(user: Login | null, policy: Policy, limits?: ClientLimits) {
+    this.#user = user && { disabled: user.disabled, clientId: user.clientId, passwordHash: user.passwordHash }
     this.#policy = policy
     this.#limits = limits
   }
 
-  admits({ clientId }: FileSubject): boolean {
+  admits({ clientId, passwordHash }: FileSubject): boolean {
     const user = this.#user
-    return user !== null && !user.disabled && (user.clientId === null || user.clientId === clientId)
+    if (user === null || user.disabled || (user.clientId !== null && user.clientId !== clientId)) return false
+    return passwordHash === undefined || passwordHash === user.passwordHash
   }
 
   limitsOf(): ClientLimits | undefined {
@@ -91,7 +94,7 @@ export class Account {
 
   reload(): void {
     const role = this.#certificateRole
-    const unstored = role === undefined ? null : { roles: [role], disabled: false, clientId: null }
+    const unstored = role === undefined ? null : { roles: [role], disabled: false, clientId: null, passwordHash: null }
     const user = this.#accounts.find(this.#tenant, this.#name) ?? unstored
     this.#policies = user && this.#accounts.policiesOf(this.#tenant)
     this.#rules =

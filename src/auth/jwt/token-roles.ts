@@ -20,7 +20,7 @@ export interface TokenTerms {
   lacksPermissions?: boolean
 }
 
-const ENABLED = { disabled: false, clientId: null }
+const ENABLED = { disabled: false, clientId: null, passwordHash: null }
 const REVOKED = new UserRules(null, null)
 const NOTHING = new AclIndex({ byDefault: 'deny', rules: [], names: { whole: "the token's user roles", rules: [] } })
 

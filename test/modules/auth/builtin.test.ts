@@ -89,7 +89,7 @@ test('a certificate logs in only a user that exists', async () => {
   expect([await login('alice'), await login('bob')]).toEqual([0, 0x87])
 })
 
-test('a password that changes while it is checked is refused, and connected clients stay', async () => {
+test('a password that changes while it is checked is refused, and so are connected clients', async () => {
   const { login, connect, setUser } = scene()
   const [second, third] = await Promise.all(['secret', 'other'].map((text) => hashPasswordForMosquitto(text, 1_000)))
   await setUser()
@@ -97,7 +97,23 @@ test('a password that changes while it is checked is refused, and connected clie
   await setUser({ passwordHash: second! })
   const pending = login('alice')
   await setUser({ passwordHash: third! })
-  expect([codeOf(await pending), codeOf(await login('alice', 'other')), permissions.revoked]).toEqual([0x86, 0, false])
+  expect([codeOf(await pending), codeOf(await login('alice', 'other')), permissions.revoked]).toEqual([0x86, 0, true])
+})
+
+test('a new password ends only the logins by the old one, also on a node that gets it in a snapshot', async () => {
+  const { auth, records, connect, setUser } = scene()
+  await setUser()
+  const thief = await connect()
+  const certificate = { commonName: 'alice', subject: { CN: 'alice' } } as unknown as AuthRequest['certificate']
+  const certified = await auth.authenticate({ ...authRequest({}), certificate })
+  await setUser({ roles: ['other'] })
+  expect(thief.revoked).toBe(false)
+  const { generation } = auth
+  records.setLoaded(false)
+  await setUser({ passwordHash: await hashPasswordForMosquitto('secret', 2) })
+  records.setLoaded(true)
+  expect([thief.revoked, auth.hasChanged('default', generation), (await connect()).revoked]).toEqual([true, true, false])
+  expect(certified.result === 'accepted' && certified.identity.permissions.revoked === false).toBe(true)
 })
 
 test('roles apply in order, with placeholders, and changes reach connected clients', async () => {

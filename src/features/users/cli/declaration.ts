@@ -41,7 +41,7 @@ export function declareUsers(program: Command) {
       .description('Show a user.')
       .argument(...USER),
     passwd: add('passwd', 'flockmq users passwd alice')
-      .description("Change a user's password. Connected clients stay connected.")
+      .description("Change a user's password. Clients that logged in with the old one are disconnected.")
       .argument(...USER)
       .option(...STDIN)
       .addOption(generateOption('stdin')),
