@@ -140,6 +140,9 @@ export class AclIndex {
   }
 }
 
+/** The decisions that a connection needs from its ACL. */
+export type TopicAccess = Pick<ClientAcl, keyof ClientAcl>
+
 /** The ACL rules that apply to one client, with the placeholders in their topic patterns filled in. */
 export class ClientAcl {
   readonly dropsDeniedWill: boolean

@@ -1,6 +1,6 @@
 import type { Permissions } from '../plugin/contract.ts'
 import type { ClientLimits } from '../tenant/user-limits.ts'
-import type { ClientAcl } from './acl.ts'
+import type { TopicAccess } from './acl.ts'
 import type { AclSubject } from './acl-template.ts'
 
 /** The current rules of the users file. Every reload creates a new object. */
@@ -9,7 +9,7 @@ export interface FileRules {
   admits(subject: FileSubject): boolean
   /** True if no rule can deny this user anything. */
   permitsAll(subject: FileSubject): boolean
-  compile(subject: FileSubject): ClientAcl
+  compile(subject: FileSubject): TopicAccess
   limitsOf(subject: FileSubject): ClientLimits | undefined
 }
 
@@ -31,7 +31,7 @@ export class FilePermissions implements Permissions {
   readonly #current: { readonly rules: FileRules }
   readonly #subject: FileSubject
   #rules: FileRules | null = null
-  #acl: ClientAcl | null = null
+  #acl: TopicAccess | null = null
   #admitted = false
   #lastTopic: string | null = null
   #lastDecision = false

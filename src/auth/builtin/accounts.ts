@@ -1,7 +1,7 @@
 import { DEFAULT_TENANT } from '../../domain/ids.ts'
 import type { RecordKey, RecordPosition, RecordReader } from '../../kv/records/index.ts'
 import type { ClientLimits } from '../../tenant/user-limits.ts'
-import type { ClientAcl } from '../acl.ts'
+import type { TopicAccess } from '../acl.ts'
 import type { FileRules, FileSubject } from '../file-permissions.ts'
 import { userKey } from '../users-file.ts'
 import { type Policy, TenantPolicies } from './policy.ts'
@@ -15,7 +15,7 @@ export class UserRules implements FileRules {
   readonly #policy: Policy
   readonly #limits: ClientLimits | undefined
   /** The compiled ACL, if it is the same for all clients of the user. */
-  #shared: ClientAcl | null = null
+  #shared: TopicAccess | null = null
 
   /** @param user null if the user does not exist */
   constructor(user: Login | null, policy: Policy, limits?: ClientLimits) {
@@ -38,7 +38,7 @@ export class UserRules implements FileRules {
     return this.#policy === null
   }
 
-  compile(subject: FileSubject): ClientAcl {
+  compile(subject: FileSubject): TopicAccess {
     if (this.#shared !== null) return this.#shared
     const { acl, shared } = this.#policy!.compile(subject)
     if (shared) this.#shared = acl

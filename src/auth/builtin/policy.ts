@@ -1,6 +1,7 @@
 import type { RecordReader } from '../../kv/records/index.ts'
 import type { ClientLimits } from '../../tenant/user-limits.ts'
 import { AclIndex, type AclRule } from '../acl.ts'
+import { AclIntersection } from '../acl-intersection.ts'
 import { TopicTemplate } from '../acl-template.ts'
 import { decodeRole, type Limited, type Role, type RoleRule, rolesOf, type User } from './records.ts'
 
@@ -8,7 +9,7 @@ import { decodeRole, type Limited, type Role, type RoleRule, rolesOf, type User 
 const POLICIES_MAX = 1_000
 
 /** The ACL that results from a list of roles, or null for full access within the tenant. */
-export type Policy = AclIndex | null
+export type Policy = AclIndex | AclIntersection | null
 
 /**
  * Compiles and caches the ACL for each combination of roles in one tenant. The whole object is replaced when one of the
@@ -35,14 +36,25 @@ export class TenantPolicies {
    * definitions which this node has not loaded.
    */
   of(roles: readonly string[]): Policy {
-    const key = roles.join('\0')
-    let policy = this.#policies.get(key)
-    if (policy === undefined) {
-      policy = this.#compile(rolesOf({ roles }))
-      if (this.#policies.size >= POLICIES_MAX) this.#policies.clear()
-      this.#policies.set(key, policy)
-    }
-    return policy
+    return this.#cached(roles.join('\0'), () => this.#compile(rolesOf({ roles }), 'deny'))
+  }
+
+  /**
+   * Like {@link of}, for roles that have no order. The first matching rule of each role decides for that role, and one
+   * role's denial outranks what the others allow.
+   */
+  ofUnordered(roles: readonly string[]): Policy {
+    if (roles.length <= 1) return this.of(roles)
+    return this.#cached(`\0${roles.join('\0')}`, () => {
+      const denying = roles.filter((name) => {
+        const role = this.#role(name)
+        return role !== null && !role.initial && role.rules.some(({ effect }) => effect === 'deny')
+      })
+      const granted = this.#compile(roles, 'deny')
+      if (denying.length === 0) return granted
+      const indexes = [granted, ...denying.map((name) => this.#compile([name], 'allow'))]
+      return new AclIntersection(indexes.filter((index) => index !== null))
+    })
   }
 
   /** Returns each limit from the user itself, or else from the first of its roles that has it. */
@@ -56,12 +68,22 @@ export class TenantPolicies {
     return limits
   }
 
+  #cached(key: string, compile: () => Policy): Policy {
+    let policy = this.#policies.get(key)
+    if (policy === undefined) {
+      policy = compile()
+      if (this.#policies.size >= POLICIES_MAX) this.#policies.clear()
+      this.#policies.set(key, policy)
+    }
+    return policy
+  }
+
   #role(name: string): Role | null {
     const record = this.#records.get({ table: 'roles', tenant: this.#tenant, name })
     return record && decodeRole(record)
   }
 
-  #compile(roles: readonly string[]): Policy {
+  #compile(roles: readonly string[], unmatched: 'allow' | 'deny'): AclIndex | null {
     const rules: AclRule[] = []
     const whole = `${roles.length === 1 ? 'role' : 'roles'} ${roles.map((name) => `"${name}"`).join(', ')}`
     const names = { whole, rules: [] as string[] }
@@ -75,7 +97,7 @@ export class TenantPolicies {
       rules.push(...role.rules.map(toAclRule))
       names.rules.push(...role.rules.map((_, index) => `ACL entry ${index + 1} of role "${name}"`))
     }
-    return indexOf('deny')
+    return indexOf(unmatched)
   }
 }
 

@@ -80,7 +80,7 @@ export function readIdentity(
       `claim "${options.rolesClaim}" of the token has more than ${ROLES_MAX} names or ${ROLE_BYTES_MAX} bytes`,
     )
   }
-  // The first matching rule decides, and issuers list roles in no particular order.
+  // Issuers list roles in no particular order, but each limit comes from the first role that has it.
   const tokenRoles = names.length === 0 ? [DEFAULT_ROLE] : [...new Set(names)].filter(isRecordName).sort()
   const lacksPermissions = options.permissionsClaim !== null
   const permissions = roles.permissionsOf(subject, tokenRoles, { limits, signer, lacksPermissions })

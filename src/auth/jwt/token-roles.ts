@@ -100,7 +100,7 @@ class TokenAccount {
     if (roles.length === 0) return new UserRules(ENABLED, NOTHING, limits)
     // Only the former full access of the role `default` has no ACL.
     const granting = lacksPermissions ? roles.filter((name) => this.#policies.of([name]) !== null) : roles
-    const policy = granting.length === 0 ? NOTHING : this.#policies.of(granting)
+    const policy = granting.length === 0 ? NOTHING : this.#policies.ofUnordered(granting)
     return new UserRules(ENABLED, policy, this.#policies.limitsOf({ roles, ...(limits && { limits }) }))
   }
 }

@@ -155,13 +155,32 @@ describe('stored roles', () => {
     return { plugin, records, setRole, connect }
   }
 
-  test('are selected by a claim, and apply in the order of their names', async () => {
+  test('are selected by a claim', async () => {
     const { setRole, connect } = scene()
     await setRole('0-no-b', 'deny', 'b')
     await setRole('staff', 'allow', '#')
     await setRole('person', 'allow', 'own/%u')
     expect((await connect(['offline_access', 'staff', '0-no-b'])).allowed()).toEqual(['a', 'own/alice'])
     expect((await connect('person')).allowed()).toEqual(['own/alice'])
+  })
+
+  test.each([
+    ['a', 'z'],
+    ['z', 'a'],
+  ])('deny what any of them denies, if named %s and %s', async (one, other) => {
+    const { setRole, connect } = scene()
+    const rule = (effect: 'allow' | 'deny', ...topics: string[]) => ({ effect, action: 'both' as const, topics })
+    await setRole(one, 'allow', '', { rules: [rule('deny', 'a'), rule('allow', '#')] })
+    const denied = rule('deny', 'own/#', '$stream/log', '$delayed/#', '$share/g/#')
+    await setRole(other, 'allow', '', { rules: [rule('allow', 'own/%u'), denied, rule('allow', 'a')] })
+    const { identity, allowed } = await connect([one, other])
+    const may = identity.permissions
+    expect(allowed()).toEqual(['b', 'own/alice'])
+    expect(['a', 'b', 'own/alice', 'own/bob'].filter((topic) => may.receive(topic))).toEqual(['b', 'own/alice'])
+    const filters = ['#', 'own/bob/#', '$share/g/b', '$share/h/b']
+    expect(filters.filter((filter) => may.subscribe(filter, 0))).toEqual(['#', '$share/h/b'])
+    expect([may.all, may.filtersDeliveries, may.publish('own/bob', 0, false)]).toEqual([false, true, false])
+    expect([may.replay!('log', null), may.replay!('other', null), may.delay!('$delayed/1/b')]).toEqual([false, true, false])
   })
 
   test('follow changes, and a deleted or unknown role grants nothing', async () => {
