@@ -1,3 +1,4 @@
+import type { IncomingHttpHeaders } from 'node:http'
 import { isDeepStrictEqual } from 'node:util'
 import { BrokerError } from '../base/errors.ts'
 import type { Logger } from '../base/logging.ts'
@@ -22,13 +23,15 @@ import type { ApiCaller, ApiRequest, ApiRoute } from './routes.ts'
 
 export type { ApiToken }
 
-/** The parts of a request that authentication uses: the peer address and raw headers. */
+/** The parts of a request that authentication uses. */
 export interface RequestCredentials {
   address: string
-  authorization: string | undefined
-  host: string | undefined
-  origin: string | undefined
+  headers: IncomingHttpHeaders
+  httpVersion: string
 }
+
+/** The headers that a reverse proxy adds to a request. */
+const PROXY_HEADER = /^(forwarded|via|x-real-ip|x-forwarded-.*)$/
 
 /** Authenticates API requests by their bearer token. */
 export class ApiAuthenticator {
@@ -66,7 +69,8 @@ export class ApiAuthenticator {
 
   /** Returns who the request's bearer token identifies, or throws. Only a token of the OpenID provider needs a promise. */
   authenticate(credentials: RequestCredentials): Login | Promise<Login> {
-    const given = bearerTokenOf(credentials.authorization)
+    const { authorization } = credentials.headers
+    const given = bearerTokenOf(authorization)
     if (this.#provider && given !== null && isProviderToken(given) && this.#tokens.find(given) === null) {
       return this.#provider.verify(given).then((login) => {
         if (typeof login === 'string') throw new HttpError('TOKEN_NEEDED', `Invalid token: ${login}`)
@@ -74,12 +78,14 @@ export class ApiAuthenticator {
       })
     }
     const caller = this.#identify(credentials)
-    return { caller, grant: this.#grantOf(credentials.authorization, caller) }
+    return { caller, grant: this.#grantOf(authorization, caller) }
   }
 
-  #identify({ address, authorization, host, origin }: RequestCredentials): ApiCaller {
+  #identify(credentials: RequestCredentials): ApiCaller {
+    const { address } = credentials
+    const { authorization } = credentials.headers
     const stored = storedTokenOf(authorization)
-    if (this.#tokens.isEmpty && stored === null) return anonymousCaller(host, origin)
+    if (this.#tokens.isEmpty && stored === null) return anonymousCaller(credentials)
     const given = bearerTokenOf(authorization)
     if (given === null) {
       throw new HttpError(
@@ -150,10 +156,16 @@ export function checkAllowed(
 }
 
 /**
- * Admits a request without a token, unless a web page may have sent it. Any page can make a local browser call
+ * Admits a request without a token, unless a reverse proxy or a web page may have sent it. Any page can make a local browser call
  * 127.0.0.1, even under the page's own host name (DNS rebinding). The Host and Origin headers reveal such requests.
  */
-function anonymousCaller(host = '', origin: string | undefined): ApiCaller {
+function anonymousCaller({ headers, httpVersion }: RequestCredentials): ApiCaller {
+  const { host = '', origin } = headers
+  // Unless it is configured otherwise, nginx adds no header and rewrites Host, but it sends HTTP/1.0.
+  const proxySign = httpVersion === '1.0' ? 'HTTP/1.0' : Object.keys(headers).find((name) => PROXY_HEADER.test(name))
+  if (proxySign !== undefined) {
+    throw notAuthorized(`Without api.token, requests through a proxy are rejected, and this one uses ${proxySign}: set api.token`)
+  }
   const hostName = host.replace(/:\d+$/, '')
   if (!isLoopback(hostName)) {
     throw notAuthorized(

@@ -1,4 +1,6 @@
 import { request } from 'node:http'
+import { connect } from 'node:net'
+import { text } from 'node:stream/consumers'
 import { afterEach, expect, test } from 'vitest'
 import type { Api, ApiToken } from '../../../src/api/index.ts'
 import { ManualClock, recordingLogger } from '../plugin/helpers.ts'
@@ -119,4 +121,27 @@ test('without tokens, only loopback hosts are accepted and cross-origin requests
   })
   expect((await get('/metrics', { host, origin: 'https://evil.example' })).status).toBe(403)
   expect((await get('/metrics', { host, origin: 'null' })).status).toBe(403)
+})
+
+test.each([
+  ['1.1', 'X-Forwarded-For: 192.0.2.1\r\n'],
+  ['1.1', 'X-Forwarded-Proto: https\r\n'],
+  ['1.1', 'X-Real-IP: 192.0.2.1\r\n'],
+  ['1.1', 'Forwarded: for=192.0.2.1\r\n'],
+  ['1.1', 'Via: 1.1 proxy\r\n'],
+  ['1.0', ''],
+])('a request of a local proxy needs a token: HTTP/%s %j', async (version, header) => {
+  const send = (path: string, authorization = '') => {
+    const { host, port } = new URL(api.address)
+    const socket = connect(Number(port), '127.0.0.1')
+    socket.write(`GET ${path} HTTP/${version}\r\nHost: ${host}\r\nConnection: close\r\n${header}${authorization}\r\n`)
+    return text(socket)
+  }
+  api = await openTestApi()
+  expect(await send('/metrics')).toMatch(/^HTTP\/1.1 403.*requests through a proxy are rejected.*set api.token/s)
+  expect(await send('/readyz')).toMatch(/^HTTP\/1.1 200/)
+  await api.stop()
+  const owner = token('owner', 'admin')
+  api = await openTestApi({ tokens: [owner] })
+  expect(await send('/metrics', `Authorization: Bearer ${owner.token}\r\n`)).toMatch(/^HTTP\/1.1 200/)
 })
