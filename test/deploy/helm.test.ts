@@ -109,11 +109,12 @@ describe.skipIf(!hasHelm && !process.env.CI)('the Helm chart (skipped without he
   })
 
   test.each([
-    [{ service: { type: 'LoadBalancer' } }, 'Cluster'],
-    [{ service: { type: 'NodePort', externalTrafficPolicy: 'Local' } }, undefined],
+    [{ service: { type: 'LoadBalancer', externalTrafficPolicy: 'Cluster' } }, 'Cluster'],
+    [{ service: { type: 'LoadBalancer' } }, undefined],
+    [{ service: { type: 'NodePort' } }, undefined],
     [
       {
-        service: { type: 'NodePort' },
+        service: { type: 'NodePort', externalTrafficPolicy: 'Cluster' },
         tls: { keepPlaintext: true },
         config: { mqtt: { listeners: { tcp: { proxyProtocol: 'required' }, ws: { trustedProxies: ['10.0.0.1'] } } } },
       },

@@ -74,7 +74,8 @@ service:
   type: ClusterIP
   annotations: {}
   # For LoadBalancer and NodePort. Local preserves the clients' addresses, which source networks and address bans need.
-  externalTrafficPolicy: Cluster
+  # With it, a NodePort serves only on the Kubernetes nodes that run a pod. Cluster serves on all, but hides the addresses.
+  externalTrafficPolicy: Local
   # PreferDualStack or RequireDualStack accepts clients over both IPv4 and IPv6.
   ipFamilyPolicy: ""
   # For LoadBalancer: the networks that may connect, such as 10.0.0.0/8. When empty, all may.
