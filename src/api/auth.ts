@@ -164,7 +164,9 @@ function anonymousCaller({ headers, httpVersion }: RequestCredentials): ApiCalle
   // Unless it is configured otherwise, nginx adds no header and rewrites Host, but it sends HTTP/1.0.
   const proxySign = httpVersion === '1.0' ? 'HTTP/1.0' : Object.keys(headers).find((name) => PROXY_HEADER.test(name))
   if (proxySign !== undefined) {
-    throw notAuthorized(`Without api.token, requests through a proxy are rejected, and this one uses ${proxySign}: set api.token`)
+    throw notAuthorized(
+      `Without api.token, requests through a proxy are rejected, and this one uses ${proxySign}: set api.token`,
+    )
   }
   const hostName = host.replace(/:\d+$/, '')
   if (!isLoopback(hostName)) {

@@ -101,7 +101,11 @@ export function createServer(
     checkConnected(request)
     const { guard } = request.routeOptions.config as { guard?: Guard }
     if (guard === 'anybody') return
-    const found = callers.authenticate({ address: request.ip, headers: request.headers, httpVersion: request.raw.httpVersion })
+    const found = callers.authenticate({
+      address: request.ip,
+      headers: request.headers,
+      httpVersion: request.raw.httpVersion,
+    })
     const login = isPromise(found) ? await found : found
     checkConnected(request)
     const { caller } = login

@@ -17,7 +17,9 @@ const PROXY = 'a proxy that sends X-Forwarded-For is not in trustedProxies; add 
 
 interface Parts {
   config: Config
-  cluster: { overlay: { keys: { set(key: string, value: Uint8Array): void; entries(prefix: string): readonly unknown[] } } }
+  cluster: {
+    overlay: { keys: { set(key: string, value: Uint8Array): void; entries(prefix: string): readonly unknown[] } }
+  }
   log: Pick<Logger, 'warn'>
 }
 

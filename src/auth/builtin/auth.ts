@@ -154,7 +154,9 @@ export class BuiltinAuth implements AuthPlugin, MetricSource {
     return this.#passwords.check(check, () => {
       if (!accounts.records.loaded) return NOT_LOADED
       const user = accounts.find(tenant, name)
-      return user?.passwordHash === storedHash ? admit(accounts, user, { ...subject, passwordHash: storedHash }) : BAD_CREDENTIALS
+      return user?.passwordHash === storedHash
+        ? admit(accounts, user, { ...subject, passwordHash: storedHash })
+        : BAD_CREDENTIALS
     })
   }
 }

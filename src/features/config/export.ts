@@ -8,9 +8,9 @@ import { yaml } from '../../base/io/libraries.ts'
 import { isMapping } from '../../base/options/mapping.ts'
 import { entryOptions, isSecret, type OptionSpec, type OptionTable } from '../../base/options/option.ts'
 import { formatInteger } from '../../base/options/option-value.ts'
-import { maskConnectorUrls } from '../../connectors/masks.ts'
 import { SCHEMA } from '../../config/schema.ts'
 import { CONNECTOR_KIND } from '../../connectors/manager/records.ts'
+import { maskConnectorUrls } from '../../connectors/masks.ts'
 import { DEFAULT_TENANT, type TenantId } from '../../domain/ids.ts'
 import { NO_SIZE_LIMIT } from '../../domain/stream-size-limit.ts'
 import { GROUP_KIND } from '../../groups/records.ts'
@@ -197,7 +197,8 @@ class ConfigExport {
       return text === String(value) ? value : text
     }
     // Only a connector's URL can hold a secret. Other text that looks like one, such as a topic, stays.
-    const hasSecret = isSecret(spec) || (path[0] === 'connectors' && !isDeepStrictEqual(maskConnectorUrls(value), value))
+    const hasSecret =
+      isSecret(spec) || (path[0] === 'connectors' && !isDeepStrictEqual(maskConnectorUrls(value), value))
     return hasSecret ? this.#reference(path) : escaped(value)
   }
 

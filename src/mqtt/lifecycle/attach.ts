@@ -1,9 +1,8 @@
 import { isUtf8 } from 'node:buffer'
 import { BrokerError } from '../../base/errors.ts'
-import type { InboxId, TenantId } from '../../domain/ids.ts'
+import type { InboxId } from '../../domain/ids.ts'
 import { type Message, NO_EXPIRY } from '../../domain/message.ts'
 import type { Attached, AttachRequest, InboxKey, InboxSubscription, Will } from '../../inbox/index.ts'
-import type { TenantSettings } from '../../plugin/index.ts'
 import { sameStoredSettings } from '../../tenant/index.ts'
 import type { ClaimedConnection } from '../client-registry/index.ts'
 import { type Connect, REASON } from '../codec/index.ts'
@@ -156,8 +155,7 @@ export async function attach(
     if (earlySettings !== null && (isStored || (earlySettings.forceTransient && !agreement.cleanStart))) {
       // The limits and the expiry that were negotiated would replace those of the stored session.
       await deps.exclusions.catchUp(SETTINGS_MS)
-      if (!sameStoredSettings(earlySettings, deps.settings.of(client.tenant)))
-        return SETTINGS_UNKNOWN
+      if (!sameStoredSettings(earlySettings, deps.settings.of(client.tenant))) return SETTINGS_UNKNOWN
     }
     // Access is decided before the takeover, so that a refused client does not disconnect the owner.
     const { identity, settings } = client.session

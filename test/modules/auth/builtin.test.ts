@@ -112,7 +112,11 @@ test('a new password ends only the logins by the old one, also on a node that ge
   records.setLoaded(false)
   await setUser({ passwordHash: await hashPasswordForMosquitto('secret', 2) })
   records.setLoaded(true)
-  expect([thief.revoked, auth.hasChanged('default', generation), (await connect()).revoked]).toEqual([true, true, false])
+  expect([thief.revoked, auth.hasChanged('default', generation), (await connect()).revoked]).toEqual([
+    true,
+    true,
+    false,
+  ])
   expect(certified.result === 'accepted' && certified.identity.permissions.revoked === false).toBe(true)
 })
 

@@ -180,7 +180,11 @@ describe('stored roles', () => {
     const filters = ['#', 'own/bob/#', '$share/g/b', '$share/h/b']
     expect(filters.filter((filter) => may.subscribe(filter, 0))).toEqual(['#', '$share/h/b'])
     expect([may.all, may.filtersDeliveries, may.publish('own/bob', 0, false)]).toEqual([false, true, false])
-    expect([may.replay!('log', null), may.replay!('other', null), may.delay!('$delayed/1/b')]).toEqual([false, true, false])
+    expect([may.replay!('log', null), may.replay!('other', null), may.delay!('$delayed/1/b')]).toEqual([
+      false,
+      true,
+      false,
+    ])
   })
 
   test('follow changes, and a deleted or unknown role grants nothing', async () => {
