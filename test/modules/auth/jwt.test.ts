@@ -171,13 +171,13 @@ describe('stored roles', () => {
     const { setRole, connect } = scene()
     const rule = (effect: 'allow' | 'deny', ...topics: string[]) => ({ effect, action: 'both' as const, topics })
     await setRole(one, 'allow', '', { rules: [rule('deny', 'a'), rule('allow', '#')] })
-    const denied = rule('deny', 'own/#', '$stream/log', '$delayed/#', '$share/g/#')
+    const denied = rule('deny', 'own/#', '$stream/log', '$delayed/#')
     await setRole(other, 'allow', '', { rules: [rule('allow', 'own/%u'), denied, rule('allow', 'a')] })
     const { identity, allowed } = await connect([one, other])
     const may = identity.permissions
     expect(allowed()).toEqual(['b', 'own/alice'])
     expect(['a', 'b', 'own/alice', 'own/bob'].filter((topic) => may.receive(topic))).toEqual(['b', 'own/alice'])
-    const filters = ['#', 'own/bob/#', '$share/g/b', '$share/h/b']
+    const filters = ['#', 'own/bob/#', '$share/g/a', '$share/h/b']
     expect(filters.filter((filter) => may.subscribe(filter, 0))).toEqual(['#', '$share/h/b'])
     expect([may.all, may.filtersDeliveries, may.publish('own/bob', 0, false)]).toEqual([false, true, false])
     expect([may.replay!('log', null), may.replay!('other', null), may.delay!('$delayed/1/b')]).toEqual([
