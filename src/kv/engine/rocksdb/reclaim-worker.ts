@@ -16,7 +16,7 @@ import type { Span } from '../engine.ts'
 import { withIterator } from './database.ts'
 import { type DatabaseFiles, readDatabaseFiles } from './files.ts'
 import { INTERNAL_FAMILY, PENDING_KEY } from './layout.ts'
-import { Manifest } from './manifest.ts'
+import { type File, Manifest } from './manifest.ts'
 import { findOverlaps } from './overlaps.ts'
 import { Padding } from './padding.ts'
 import type { PassRequest, PassResult, SlowScan } from './reclaimer.ts'
@@ -60,6 +60,8 @@ const PROGRESS_WAIT_MS = { large: 10_000, small: 1_000 }
 const ERASE_TOMBSTONES = { first: 1 / 8, most: 2 }
 /** Tombstones that are spread over more anchors than this are too few behind each to slow a scan. */
 const COVERED_ANCHORS_MAX = 64
+/** Of RocksDB's seven levels. A compaction into it drops all tombstones. */
+const LAST_LEVEL = 6
 const ALL_KEYS: Span = { start: new Uint8Array(0), end: Buffer.alloc(64, 0xff) }
 
 type Job = 'flushes' | 'compactions'
@@ -181,10 +183,14 @@ async function settledOverlaps(name: ColumnName, spans: readonly Span[], sequenc
   return anchors
 }
 
+function hasBulkQueues(name: ColumnName): boolean {
+  return name === 'inbox' && tuning.hasBulkQueues === true
+}
+
 /** Keeps the tombstones behind `anchors` from slowing the reads of a stream or queue. */
 function cover(name: ColumnName, anchors: readonly Uint8Array[]): void {
-  const isLeveledLog = isBulk(name) || (name === 'inbox' && !isUniversal(tuning, name))
-  if (isLeveledLog && anchors.length <= COVERED_ANCHORS_MAX) padding.coverTombstones(columns[name]!, anchors)
+  if ((isBulk(name) || hasBulkQueues(name)) && anchors.length <= COVERED_ANCHORS_MAX)
+    padding.coverTombstones(columns[name]!, anchors)
 }
 
 /**
@@ -242,14 +248,16 @@ async function failure(action: string): Promise<Error> {
 /**
  * Makes RocksDB compact a column family until it is small enough or has been rewritten. Returns false if the disk has too
  * little free space to continue, or if RocksDB has not compacted the family after {@link ROUNDS_MAX} attempts.
+ *
+ * @param isLeft selects the files that still have to be rewritten. The default is those that exist now.
  */
-async function compact(name: ColumnName, bytesMax: number): Promise<boolean> {
+async function compact(name: ColumnName, bytesMax: number, isLeft?: (file: File) => boolean): Promise<boolean> {
   const original = new Set(manifest.filesOf(name).keys())
   let anchors: Uint8Array[] | null = null
   for (let round = 0; round < ROUNDS_MAX; round++) {
     if (!(await finished('flushes', 'compactions'))) return true
     const { families } = await readFiles()
-    const left = [...manifest.filesOf(name)].filter(([number]) => original.has(number))
+    const left = [...manifest.filesOf(name)].filter(([number, file]) => isLeft?.(file) ?? original.has(number))
     if (left.length === 0 || families[name]!.bytes <= bytesMax) {
       cover(name, anchors ?? [])
       return true
@@ -286,6 +294,13 @@ function isSlow(name: ColumnName, { start, end, rows, msMax }: SlowScan): boolea
   return performance.now() - startedMs >= msMax / 2
 }
 
+/** Moves what a leveled family holds now into its last level. Files there that nothing overlaps are not rewritten. */
+async function sinkTombstones(name: ColumnName): Promise<boolean> {
+  const sequence = binding.db_get_latest_sequence(database)
+  const isLeft = ({ level, firstSequence }: File) => level < LAST_LEVEL && firstSequence <= sequence
+  return (await flush(name)) && compact(name, 0, isLeft)
+}
+
 /** Compacts a family in which deleted keys slow a scan. A cold disk slows only the first of two reads. */
 async function speedUp(name: ColumnName, scan: SlowScan, fileBytes: number): Promise<PassResult | null> {
   if (
@@ -294,7 +309,7 @@ async function speedUp(name: ColumnName, scan: SlowScan, fileBytes: number): Pro
     !isSlow(name, scan)
   )
     return null
-  const compacted = await compact(name, 0)
+  const compacted = await (hasBulkQueues(name) ? sinkTombstones(name) : compact(name, 0))
   await trimLog()
   return { scanMs: 0, outcome: compacted ? 'compacted' : 'failed' }
 }

@@ -1,4 +1,5 @@
 /** RocksDB returns the space of deleted data without further writes. The tests wait in parallel, on real timers. */
+import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,6 +10,7 @@ import { reclaimBytesMin, type TuningOptions } from '../../../../src/kv/engine/r
 import { rowsOf, ScanTimeout } from '../../../../src/kv/engine/scan.ts'
 import { until } from '../../../support/wait.ts'
 import { MEMORY, SMALL } from './disk-engine.ts'
+import { smallDisk } from './small-disk.ts'
 
 const MIB = 1024 * 1024
 /** Less garbage than this may stay, in the tables and again in the log. */
@@ -20,8 +22,12 @@ const put = (n: number, value: Uint8Array): Write => ({ type: 'put', key: key(n)
 const remove = (n: number): Write => ({ type: 'delete', key: key(n) })
 
 class Database {
-  readonly path = mkdtempSync(join(MEMORY, 'flockmq-engine-'))
+  readonly path: string
   engine!: RocksEngine
+
+  constructor(parent = MEMORY) {
+    this.path = mkdtempSync(join(parent, 'flockmq-engine-'))
+  }
 
   async open(tuning: TuningOptions = SMALL): Promise<this> {
     this.engine = await RocksEngine.open({ path: this.path, tuning })
@@ -224,16 +230,51 @@ describe('bulk queues', () => {
     }
   })
 
-  test('need a bounded headroom, and return a third that is deleted, then the rest', { tags: 'long' }, async ({
+  test('lose the tombstones that slow a scan, and the rest of a backlog is not rewritten', { tags: 'long' }, async ({
     expect,
     onTestFinished,
   }) => {
     const database = await new Database().open(BULK)
     onTestFinished(() => database.remove())
+    const tables = () => readdirSync(join(database.path, 'rocksdb')).filter((name) => name.endsWith('.sst'))
+    const value = randomBytes(MIB / 16)
+    const small = range(0, 200_000)
+    await database.write(
+      'inbox',
+      small.map((n) => put(n, value.subarray(0, 1))),
+      5_000,
+    )
+    await database.write(
+      'inbox',
+      range(300_000, 300_000 + 600 * 16).map((n) => put(n, value)),
+      4,
+    )
+    await until(() => expect(database.engine.stats().pressure!.level0Files).toBeLessThan(4))
+    const large = tables().filter(
+      (name) => (statSync(join(database.path, 'rocksdb', name), { throwIfNoEntry: false })?.size ?? 0) > 32 * MIB,
+    )
+    await database.write('inbox', small.slice(1, -1).map(remove), 5_000)
+    const scan = (msMax: number) => [...rowsOf(database.engine.cursor('inbox', { end: key(200_000) }, { msMax }))]
+    expect(() => scan(1)).toThrow(ScanTimeout)
+    expect(await until(() => scan(10))).toHaveLength(2)
+    expect(tables().filter((name) => large.includes(name)).length).toBeGreaterThanOrEqual(2)
+  })
+
+  test('need a bounded headroom, and return deleted data although a copy would not fit', { tags: 'long' }, async ({
+    expect,
+    onTestFinished,
+    skip,
+  }) => {
+    const disk = smallDisk(4_096) ?? skip('This user may not mount a tmpfs')
+    const database = await new Database(disk).open(BULK)
+    onTestFinished(() => database.remove())
     const { engine } = database
     const value = randomBytes(MIB / 16)
     const tablesMib = () => database.bytes('.sst') / MIB
-    const report = (mebibytes: number) => engine.reportLiveBytes('inbox', mebibytes * MIB)
+    const report = (mebibytes: number) => {
+      engine.reportLiveBytes('inbox', mebibytes * MIB)
+      if (mebibytes < 1_800) engine.reclaim()
+    }
     await database.write(
       'inbox',
       range(0, 1_800 * 16).map((n) => put(n, value)),
@@ -241,8 +282,8 @@ describe('bulk queues', () => {
     )
     report(1_800)
     await until(() => expect(engine.stats().compactionBytes).toBe(1_600 * MIB))
+    execFileSync('fallocate', ['-l', String(engine.stats().freeBytes - 1_000 * MIB), join(disk, 'filler')])
 
-    // A scan alone would leave this, because less than half of the family is deleted.
     await database.write('inbox', [{ type: 'deleteRange', start: key(0), end: key(600 * 16) }], 1)
     await until(() => {
       report(1_200)
