@@ -374,10 +374,6 @@ export class InboxTxn {
     inbox.entries(incarnation).put(sequence, value)
   }
 
-  deleteEntry(inbox: InboxState, incarnation: number, sequence: number): void {
-    inbox.entries(incarnation).delete(sequence)
-  }
-
   /**
    * Deletes one queue entry and updates the queue's counters. Returns false if the entry does not exist.
    * @param knownBytes the size of an entry that is known to exist, which saves reading it
@@ -386,7 +382,7 @@ export class InboxTxn {
     if (queue.head === sequence) queue.head++
     const bytes = knownBytes ?? this.entry(inbox, queue.incarnation, sequence)?.length
     if (bytes === undefined) return false
-    this.deleteEntry(inbox, queue.incarnation, sequence)
+    inbox.entries(queue.incarnation).delete(sequence)
     this.addUsage(queue, -1, -bytes)
     return true
   }

@@ -789,3 +789,37 @@ describe.each([GROUP, ORDERED])('a message that a member may not receive (ordere
     expect(await team.world.inbox.queued({ tenant: TENANT, inbox: team.target!.inbox })).toMatchObject({ messages: 0 })
   })
 })
+
+test.each([GROUP, ORDERED])(
+  'a deep backlog takes no more reads per message than a short one (ordered: $ordered)',
+  async (group) => {
+    const readsPerMessage = async (messages: number): Promise<number> => {
+      const team = new Team(group, { messagesMax: 20_000, bytesMax: 2 ** 30 })
+      const { world } = team
+      const members = [await team.join('a'), await team.join('b')]
+      for (const { client } of members) client.feed.close()
+      await world.settle()
+      const sent = Array.from({ length: messages }, (_, i) => message('m', { publisher: `p${i % 20}` }))
+      await Promise.all(sent.map((each) => world.insert(each, [{ ...team.target!, qos: 1 }])))
+      let reads = 0
+      const { get, cursor } = world.engine
+      world.engine.get = (...given) => {
+        reads++
+        return get.apply(world.engine, given)
+      }
+      world.engine.cursor = (...given) => {
+        const opened = cursor.apply(world.engine, given)
+        const next = opened.next.bind(opened)
+        opened.next = () => ++reads > 0 && next()
+        return opened
+      }
+      const clients = members.map(({ owner }) => world.openGroup(group, owner, { credit: 100 }))
+      for (const client of clients) client.auto = true
+      const received = () => clients.reduce((sum, { got }) => sum + got.length, 0)
+      for (let i = 0; i < 200 && received() < messages; i++) await world.advance(100)
+      expect(received()).toBe(messages)
+      return reads / messages
+    }
+    expect(await readsPerMessage(4_000)).toBeLessThan(1.5 * (await readsPerMessage(1_000)))
+  },
+)

@@ -19,6 +19,9 @@ import {
   spanEnd,
 } from './entry-pack.ts'
 
+/** Maximum rows in one search for packs. Each may be a large entry instead. */
+const SEARCHED_SPANS_MAX = 32
+
 interface Pack {
   /** Undefined for an entry that this batch has deleted. */
   entries: (Uint8Array | undefined)[]
@@ -87,6 +90,21 @@ export class EntryTable {
 
   delete(sequence: number): void {
     if (!this.#changePack(sequence, undefined)) this.#rows.delete(sequence)
+  }
+
+  /** Deletes the entries [first, last]. It searches for their packs in batches, which also bypass the read cache. */
+  deleteBetween(first: number, last: number): void {
+    for (let sequence = first, loadedTo = 0; sequence <= last; sequence++) {
+      if (sequence > loadedTo && last - sequence > SPAN_ENTRIES) {
+        const ends: number[] = []
+        const upTo = Math.min(spanEnd(last), this.#tail)
+        for (let end = spanEnd(sequence); end <= upTo && ends.length < SEARCHED_SPANS_MAX; end += SPAN_ENTRIES)
+          ends.push(end)
+        this.#rows.load(ends)
+        loadedTo = ends.at(-1) ?? last
+      }
+      this.delete(sequence)
+    }
   }
 
   /**

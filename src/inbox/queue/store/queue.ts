@@ -63,11 +63,7 @@ export function trim(txn: InboxTxn, command: TrimCommand): TrimmedResponse | 'co
   if (queue === null || txn.owned(inbox, command) === null) return 'conflict'
   if (command.number <= queue.trim) return trimResponse(queue, command)
   const { ranges } = command
-  for (let i = 0; i < ranges.length; i += 2) {
-    for (let sequence = ranges[i]!; sequence <= ranges[i + 1]!; sequence++) {
-      txn.deleteEntry(inbox, queue.incarnation, sequence)
-    }
-  }
+  for (let i = 0; i < ranges.length; i += 2) inbox.entries(queue.incarnation).deleteBetween(ranges[i]!, ranges[i + 1]!)
   queue.trim = command.number
   queue.head = Math.max(queue.head, Math.min(command.floor, queue.tail + 1))
   const dropped = command.lag ? Math.max(0, queue.droppedTo - queue.window) : 0
