@@ -68,11 +68,6 @@ export class Conversion {
   database: string | null = null
   /** The bridges whose queues in that database go to their connectors. */
   readonly bridges: ImportedBridge[] = []
-  /**
-   * True if an imported bridge publishes messages into FlockMQ, other than on `$SYS` topics. Such a bridge must not
-   * start before the imported sessions have been restored.
-   */
-  bridgesPublish = false
   readonly source: SourceFiles
   readonly #directory: string
   /** The notes that were added, so that a setting which several listeners share is reported once. */

@@ -61,7 +61,7 @@ export async function runImport(origin: Origin, file: string, flags: ImportFlags
   const inspected = inspectFlags({ config })
   const problems = await checkStart(inspected, launchOf({ config }))
   if (inspected.problems.length === 0) problems.push(...(await checkHosts(inspected.config)))
-  const next = nextCommands(out, backup !== null, conversion.database !== null && conversion.bridgesPublish)
+  const next = nextCommands(out, backup !== null)
   const written = [...files.keys(), ...(backup ? [BACKUP_FILE] : [])].map((name) => join(out, name))
   show(flags, { files: written, backup, notes: conversion.notes, problems, next }, formatReport)
   return problems.length === 0 ? EXIT.ok : EXIT.failed
@@ -70,15 +70,14 @@ export async function runImport(origin: Origin, file: string, flags: ImportFlags
 /**
  * Returns the commands that the user runs after an import, to start the node and restore the imported data.
  *
- * Bridges must not run before the restore, because they would deliver to sessions that do not exist yet. So if
- * `holdsBridges` is set, the node is first started without the `mqtt` role, which runs the bridges.
+ * The restore runs on a node without the `mqtt` role, which has no listeners and no bridges. A client that connected
+ * earlier would get a new session in place of its old one, and messages would miss the sessions that do not exist yet.
  */
-function nextCommands(out: string, hasBackup: boolean, holdsBridges: boolean): string[] {
+function nextCommands(out: string, hasBackup: boolean): string[] {
   const config = `-c ${shellQuote(join(out, CONFIG_FILE))}`
   const start = `flockmq start --daemon ${config}`
   const restore = `flockmq restore ${shellQuote(join(out, BACKUP_FILE))} ${config}`
   if (!hasBackup) return [start]
-  if (!holdsBridges) return [start, restore]
   return [`${start} --set node.roles=dist,inbox,retain,api`, restore, `flockmq stop ${config}`, start]
 }
 
@@ -163,8 +162,6 @@ async function writeData(conversion: Conversion, path: string): Promise<ImportRe
     const warn = (text: string) => conversion.note('unconverted', { where: database, name: 'data' }, text)
     for await (const record of mosquittoDbRecords(database, { tenant: DEFAULT_TENANT, nowMs, bridges, warn })) {
       counts[record.type]++
-      // A bridge must not send new messages ahead of its restored backlog.
-      if (record.type === 'connectorQueue') conversion.bridgesPublish = true
       yield record
     }
   }

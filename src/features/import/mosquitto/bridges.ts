@@ -39,7 +39,6 @@ export function convertBridge(bridge: Bridge, name: string, hostName: string, co
     return conversion.note('unconverted', start, `the bridge ${name} is left out: it has no usable topic`)
   }
   if (password) config.passwordFile = conversion.addFile(`bridge-${name}.password`, `${password.value}\n`)
-  conversion.bridgesPublish ||= rules.in.length > 0 || !String(config.stateTopic ?? '$SYS/').startsWith('$SYS/')
   conversion.set(`connectors.${name}`, config)
   const { passwordFile: _, ...options } = config
   const definition = restoreDefinition({ ...options, password: password?.value.trim() })

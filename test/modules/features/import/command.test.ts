@@ -1,10 +1,11 @@
 import { once } from 'node:events'
-import { mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { copyFileSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { networkInterfaces, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { connectAsync } from 'mqtt'
 import { afterAll, expect, onTestFinished, test } from 'vitest'
 import { readConfigFile } from '../../../../src/config/config-file.ts'
+import type { ImportReport } from '../../../../src/features/import/cli/report.ts'
 import { freePort } from '../../../support/free-ports.ts'
 import { until } from '../../../support/wait.ts'
 import { runCli, spawnCli } from '../../cli/run-cli.ts'
@@ -36,14 +37,26 @@ test('import mosquitto writes a valid configuration into private files, and over
   expect(await runCli(args)).toMatchObject({ code: 2, stdout: '', stderr: expect.stringContaining('use --force') })
 })
 
+test('the printed steps restore the sessions before a client can connect', async () => {
+  const { next, config } = await importText(`persistence true\npersistence_file /mosquitto.db`)
+  expect(next).toEqual([
+    `flockmq start --daemon -c ${config} --set node.roles=dist,inbox,retain,api`,
+    expect.stringMatching(/^flockmq restore /),
+    `flockmq stop -c ${config}`,
+    `flockmq start --daemon -c ${config}`,
+  ])
+})
+
 async function importText(text: string) {
   const root = mkdtempSync(join(tmpdir(), 'flockmq-import-'))
   onTestFinished(() => rmSync(root, { recursive: true, force: true }))
   const [file, out] = [join(root, 'mosquitto.conf'), join(root, 'moved')]
   writeFileSync(file, text)
   writeFileSync(join(root, 'passwd'), fixture('passwd'))
+  copyFileSync(join(import.meta.dirname, 'mosquitto-2.0.11.db'), join(root, 'mosquitto.db'))
   const { code, stdout } = await runCli(['import', 'mosquitto', file, '--root', root, '--out', out, '--json'])
-  return { code, problems: JSON.parse(stdout).problems as string[], config: join(out, 'flockmq.yml') }
+  const { problems, next } = JSON.parse(stdout) as ImportReport
+  return { code, problems, next, config: join(out, 'flockmq.yml') }
 }
 
 const hasIpv6 = Object.values(networkInterfaces()).some((own) => own?.some(({ address }) => address === '::1'))

@@ -53,7 +53,6 @@ describe('mosquitto.conf', () => {
       },
     })
     expect(conversion.files.get('bridge-cloud.password')).toMatch(/^s3cret \$\{HOME\}\n$/)
-    expect(conversion.bridgesPublish).toBe(true)
     expect(conversion.files.get('mosquitto.acl')).toBe(FILES.acl)
     expect(conversion.files.get('users.passwd')).toBe(FILES.passwd)
     expect(notesOf(conversion, 'unconverted')).toEqual(['upgrade_outgoing_qos'])
