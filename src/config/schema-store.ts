@@ -9,7 +9,7 @@ export const STORE_OPTIONS = {
     default: 'auto',
     choices: ['auto', 'rocksdb', 'lmdb', 'memory'],
     sentence:
-      "Storage engine. 'auto' uses RocksDB, or LMDB on platforms without a RocksDB binary. An existing data directory keeps its engine. 'memory' loses all state on exit.",
+      "Storage engine. 'auto' uses RocksDB on Linux if its binary loads, and otherwise LMDB. An existing data directory keeps its engine. 'memory' loses all state on exit.",
   },
   cacheBytes: {
     type: 'integer',

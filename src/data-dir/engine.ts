@@ -108,13 +108,15 @@ async function openLmdb<Shared extends { path: string }>(shared: Shared) {
 }
 
 /**
- * Returns the storage engine that wrote the existing data. For a new directory, `auto` picks RocksDB if its binary runs
- * on this platform, and otherwise LMDB.
+ * Returns the storage engine that wrote the existing data. For a new directory, `auto` picks RocksDB on Linux if its
+ * binary runs there, and otherwise LMDB.
  */
 async function chooseEngine(wanted: 'auto' | DiskEngine, path: string, context: NodeContext): Promise<DiskEngine> {
   const found = requireEngine(wanted, path)
   if (found !== undefined) return found
   if (wanted !== 'auto') return wanted
+  // The binary for macOS does not flush the drive's cache in a compaction, so a power failure can damage its files.
+  if (process.platform !== 'linux') return 'lmdb'
   const { whyUnsupported } = await import('../kv/engine/rocksdb/platform.ts')
   const reason = await whyUnsupported()
   if (reason === null) return 'rocksdb'

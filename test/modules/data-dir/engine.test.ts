@@ -52,6 +52,14 @@ test('a new directory falls back to LMDB with a warning if RocksDB has no binary
   })
 })
 
+test('on macOS, a new directory uses LMDB, and an existing one keeps RocksDB', async () => {
+  const existing = newDirectory()
+  await use(existing, 'rocksdb')
+  vi.stubGlobal('process', Object.create(process, { arch: { value: 'arm64' }, platform: { value: 'darwin' } }))
+  expect(await use(newDirectory(), 'auto')).toEqual({ kind: LmdbEngine, warnings: [] })
+  expect(await use(existing, 'auto')).toEqual({ kind: RocksEngine, warnings: [] })
+})
+
 test.each([
   ['rocksdb', 'lmdb', RocksEngine, 'written by RocksDB, but store.engine is "lmdb"; set it to "rocksdb"'],
   ['lmdb', 'rocksdb', LmdbEngine, 'written by LMDB, but store.engine is "rocksdb"; set it to "lmdb"'],
