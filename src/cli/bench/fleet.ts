@@ -99,7 +99,7 @@ export async function benchFleet(defaults: Load, flags: BenchFlags): Promise<num
     const check = `check that the user may subscribe, and publish retained messages, under ${result.topicPrefix}`
     throw new CommandError(EXIT.failed, `No device came online: ${check}`)
   }
-  return result.cleanedUp ? EXIT.ok : EXIT.failed
+  return result.cleanedUp && !result.backEnd?.lost ? EXIT.ok : EXIT.failed
 }
 
 function checkLoad({ connections, payload, arrival, seconds }: Required<Load>, flags: BenchFlags): void {

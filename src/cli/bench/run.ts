@@ -103,7 +103,7 @@ export async function bench(
     const cluster = urls.length > 1 ? ', and that all URLs belong to one cluster' : ''
     throw new CommandError(EXIT.failed, `Nothing was received during the measurement: ${check}${cluster}`)
   }
-  return result.cleanedUp ? EXIT.ok : EXIT.failed
+  return result.cleanedUp && result.lost === 0 ? EXIT.ok : EXIT.failed
 }
 
 /** Validates the limits that depend on several flags together. */

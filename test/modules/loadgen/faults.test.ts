@@ -75,7 +75,7 @@ describe.concurrent('a faulty broker', () => {
         line,
         fates((n) => (n === 3 ? 'drop' : 'deliver')),
       )
-      context.expect(result).toMatchObject({ lost: copies, missing: copies, unacknowledged: 0 })
+      context.expect(result).toMatchObject({ code: 1, lost: copies, missing: copies, unacknowledged: 0 })
       context.expect(result.latencyMicros?.max).toBeGreaterThan(SILENCE_MS_MAX * 990)
       context.expect(result.warnings.join()).toContain('never arrived')
     })

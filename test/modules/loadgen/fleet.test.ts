@@ -68,7 +68,7 @@ describe.concurrent('flockmq bench fleet', () => {
     context.expect([...broker.sources]).toEqual(['127.0.0.1'])
     context.expect(acknowledged).toBeGreaterThan(0)
     // This broker delivers nothing, so every acknowledged message is lost.
-    context.expect(result).toMatchObject({ code: 0, online: 1, backEnd: { received: 0, lost: acknowledged } })
+    context.expect(result).toMatchObject({ code: 1, online: 1, backEnd: { received: 0, lost: acknowledged } })
   })
 
   test('a refused device tries the next URL', async (context) => {
