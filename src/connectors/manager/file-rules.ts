@@ -4,7 +4,7 @@ import type { Fields } from '../../kv/files/decide.ts'
 import { digestField } from '../../kv/files/records.ts'
 import type { ConnectorDefinition } from '../contract.ts'
 import { isBridge } from '../mqtt/definition.ts'
-import { localFilter } from '../options.ts'
+import { localFilter, NO_BACKLOG_LIMITS } from '../options.ts'
 import type { ConnectorCatalog } from './catalog.ts'
 import { type ConnectorRecord, gatesOfRecord, limitFieldsOf } from './records.ts'
 
@@ -37,6 +37,7 @@ export function connectorFileRules(catalog: ConnectorCatalog): FileRules<Connect
     },
     gatesOf: gatesOfRecord,
     limits: LIMITS.map((limit) => `backlog.${limit}`),
+    noLimits: { 'backlog.messagesMax': NO_BACKLOG_LIMITS.messagesMax, 'backlog.bytesMax': NO_BACKLOG_LIMITS.bytesMax },
     lowered: 'Stored backlog limit corrected to the lower value of the configuration',
     withdrawn:
       'Connector was removed from the configuration but keeps running: delete it and its backlog with `flockmq connectors delete`',

@@ -35,6 +35,8 @@ export interface FileRules<Entry, Definition> {
   gatesOf?(definition: Definition): Gate[]
   /** The fields that can delete messages: maximums, and the policy that applies when one is reached. */
   limits: readonly string[]
+  /** The values that replace the kind's `formerDefaults` in a file that states no limit. */
+  noLimits?: Fields
   /** The warning for a lowered maximum. */
   lowered: string
   /** The warning for a record that no file defines any more. */
@@ -93,6 +95,7 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
           return this.#definitions.get(key)?.emptyFields?.includes(field) === true && keepsLess(from, to)
         },
         holds: (key, field) => this.#held.get(key)?.has(field) === true,
+        postponed: (file, before) => this.#formerLimits(file, before),
       },
     })
   }
@@ -158,6 +161,16 @@ export class ConfiguredDefinitions<Entry extends CatalogEntry, Definition extend
       return errorMessage(error)
     }
     return undefined
+  }
+
+  /** An unchanged file keeps its former default limits until their gate opens, because going back would restore them. */
+  #formerLimits(file: Fields, before: Fields): Fields {
+    const { liftsLimits, kind } = this.#parts.copy
+    const { noLimits = {} } = this.#rules
+    const isLifted = (field: string) =>
+      file[field] === noLimits[field] && before[field] === kind.formerDefaults?.[field]
+    const fields = liftsLimits ? [] : Object.keys(noLimits).filter(isLifted)
+    return Object.fromEntries(fields.map((field) => [field, before[field]]))
   }
 
   #inherited(key: string, field: string): Field {

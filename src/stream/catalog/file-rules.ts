@@ -1,3 +1,4 @@
+import { NO_SIZE_LIMIT } from '../../domain/stream-size-limit.ts'
 import type { FileDefinition, FileRules } from '../../kv/catalog/configured.ts'
 import type { Fields } from '../../kv/files/decide.ts'
 import { digestField } from '../../kv/files/records.ts'
@@ -41,6 +42,7 @@ export function streamFileRules(changes: StreamChanges): FileRules<CatalogRecord
       return filters.filter((filter) => stored?.state !== 'recording' || !stored.filters.includes(filter))
     },
     limits: RETENTIONS,
+    noLimits: { retentionBytes: NO_SIZE_LIMIT },
     lowered: 'Stored retention corrected to the lower value of the configuration',
     withdrawn:
       'Stream was removed from the configuration but keeps recording: delete it and its messages with `flockmq streams delete`',

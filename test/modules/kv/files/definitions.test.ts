@@ -1,6 +1,8 @@
 import { describe, expect, test } from 'vitest'
 import { ALL_GATES, type Gate } from '../../../../src/cluster/feature-gates.ts'
+import { NO_BACKLOG_LIMITS } from '../../../../src/connectors/options.ts'
 import type { NodeId } from '../../../../src/domain/ids.ts'
+import { FORMER_SIZE_LIMIT, NO_SIZE_LIMIT } from '../../../../src/domain/stream-size-limit.ts'
 import { applyAgreedValues } from '../../../../src/features/config/agreed/agreed-values.ts'
 import { agreedChanges, soleValues, storedValues } from '../../../../src/features/config/agreed/in-force.ts'
 import { MetaSettings } from '../../../../src/kv/controller/meta-settings.ts'
@@ -262,6 +264,26 @@ test("a group's limit of 0 applies at once, and a lower one only when all files 
   expect(stored('limit')).toBe(0)
   await reload('c', { ...OLD, limit: 500 })
   expect(stored('limit')).toBe(500)
+})
+
+test.each([
+  ['streams', 'retentionBytes', FORMER_SIZE_LIMIT, NO_SIZE_LIMIT],
+  ['connectors', 'messagesMax', 1_000_000, NO_BACKLOG_LIMITS.messagesMax],
+])('%s in a file keep their former default %s until its gate opens', async (section, field, former, none) => {
+  const { cluster, nodes, reload, start, stored, disputed } = await threeNodes(
+    { ...KINDS.find((kind) => kind.section === section)!, limit: new RegExp(`"${field}":(\\d+)`) },
+    ['lifted-limits'],
+  )
+  const withLimit = (limit: number): File =>
+    section === 'streams' ? { ...OLD, options: { [field]: limit } } : { ...OLD, limit }
+  for (const name of 'abc') await reload(name, withLimit(former))
+  for (const name of 'abc') await start(name, withLimit(none))
+  await reload('a', { ...withLimit(none), edition: 2 })
+  expect([stored(), stored('limit'), nodes.a!.pending(), nodes.a!.warnings()]).toEqual([2, former, [], []])
+  await reload('a', withLimit(none))
+  cluster.apply({ type: 'gate', gate: 'lifted-limits' })
+  await cluster.run()
+  expect([stored('limit'), disputed()]).toEqual([none, []])
 })
 
 describe("a group's options", () => {

@@ -16,7 +16,7 @@ import type { FakeCluster } from '../../connectors/manager/cluster.ts'
 export interface File {
   edition: number
   limit: number
-  /** Further options of a group. */
+  /** Further options of a group or a stream. */
   options?: object
 }
 
@@ -57,8 +57,8 @@ export const KINDS: Kind[] = [
     start(cluster, node, file) {
       const it = new StreamCatalog({ ...partsOf(cluster, node), store: { configure: done, repair: done } } as never)
       const fixed = { tenant: 'default', retentionBytes: 2 ** 30, partitions: 1 }
-      const reload = ({ edition, limit }: File) =>
-        it.configure({ one: { ...fixed, filters: ['first', `topic${edition}`], retentionMs: limit } })
+      const reload = ({ edition, limit, options }: File) =>
+        it.configure({ one: { ...fixed, filters: ['first', `topic${edition}`], retentionMs: limit, ...options } })
       it.start()
       reload(file)
       const update = ({ edition, limit }: File) =>
