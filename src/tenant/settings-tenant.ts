@@ -181,7 +181,7 @@ export const TENANT_SETTINGS = {
   },
   queueOrderedGroups: {
     type: 'boolean',
-    default: false,
+    default: true,
     live: true,
     sentence:
       'Whether an ordered group of only clean sessions gets a queue, which keeps its order when members change.',

@@ -55,7 +55,7 @@ export function configText(
       },
     },
     api: { port: port('api'), tokenFile: pathOf(FILE_NAMES.token), host: wildcard, tls: pem() },
-    tenants: { default: { overlappingSubscriptions: 'copy-each', queueOrderedGroups: true } },
+    tenants: { default: { overlappingSubscriptions: 'copy-each' } },
     plugins: {
       auth: 'builtin',
       authBuiltin: {
@@ -78,7 +78,6 @@ export function configText(
         }
       : { 'mqtt.listeners.tls': 'The default listeners without TLS stay open too, on loopback only.' }),
     'tenants.default.overlappingSubscriptions': 'Sends one copy per subscription identifier, as Node-RED needs.',
-    'tenants.default.queueOrderedGroups': 'Keeps an ordered group of clean sessions in order when its members change.',
     'plugins.authBuiltin.firstUser': 'Created at the first start. Change it here, or with `flockmq users`.',
     'plugins.authBuiltin.firstUser.backendRole': 'A user role that allows #.',
     'plugins.authBuiltin.firstUser.deviceRole':

@@ -54,10 +54,7 @@ test('writes a valid cluster configuration with TLS, and private secrets', async
   const { config, warnings } = loadFlags({ config: join(directory, 'flockmq.yml') })
   expect([...warnings, ...(await checkFiles(config))]).toEqual([])
   expect(config.cluster).toMatchObject({ seeds: ['a.example:7946', '10.0.0.2:7000', '[::1]:7946'], expect: 3 })
-  expect(config.tenants.default).toEqual({
-    overlappingSubscriptions: 'copy-each',
-    queueOrderedGroups: true,
-  })
+  expect(config.tenants.default).toEqual({ overlappingSubscriptions: 'copy-each' })
   const { name, passwordHash } = config.plugins.authBuiltin.firstUser
   expect([name, await verifyPassword(parseStoredPassword(passwordHash!)!, Buffer.from(password))]).toEqual([
     'acme/007',

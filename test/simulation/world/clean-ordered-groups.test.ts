@@ -122,14 +122,14 @@ test('follows the settings', long, async () => {
     [[], false, false],
   ] as const) {
     for (const { node } of trial.it.up)
-      node!.settings.set(tenant, { queueOrderedGroups: true, orderedGroups: [...orderedGroups], forceTransient })
+      node!.settings.set(tenant, { orderedGroups: [...orderedGroups], forceTransient })
     await trial.publish(30, 10)
     await expectAllDone(trial)
     expect(hasQueue(trial)).toBe(expected)
   }
 })
 
-test('is not created unless the tenant turns it on', async () => {
+test('is not created if the tenant turns it off', async () => {
   const trial = await ConsumerTrial.start(1, { queueOrderedGroups: false })
   await trial.connect('w0', clean)
   await trial.publish(3)

@@ -124,7 +124,7 @@ export class ConsumerTrial {
     const { it } = trial
     it.wires.delayMs = apartMs
     Object.assign(it.world.network.options, { delayMsMin: 0.1, delayMsMax: 0.1 })
-    for (const { node } of it.up) node!.settings.set(TENANT as TenantId, { queueOrderedGroups: true, ...settings })
+    for (const { node } of it.up) node!.settings.set(TENANT as TenantId, settings)
     for (let i = 0; i < 10; i++) trial.#publishers.push(await connected(it, trial.leader, { id: `p${i}` }))
     for (const { budget } of it.up) Object.assign(budget?.costs ?? {}, slowedBy(slowdown))
     return trial

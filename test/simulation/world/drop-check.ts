@@ -93,7 +93,6 @@ async function prepare(it: BrokerWorld, scenario: Scenario): Promise<void> {
     ackTimeoutSeconds,
     sendMaximum,
     groupOrderKeys,
-    queueOrderedGroups: true,
   }
   it.wires.delayMs = scenario.apartMs
   const writeMsMax = oneOf(it.world.random, [5, 20])
