@@ -4,7 +4,7 @@ import { STAMP_BYTES } from '../../../../src/loadgen/codec.ts'
 import { integerFrom, positive } from '../../../harness/arguments.ts'
 import { table } from '../../../harness/report.ts'
 import type { PhaseResult } from './meter.ts'
-import { PHASES, type Phase, Trial, type TrialOptions } from './trial.ts'
+import { FREE_AFTER_DRAIN, PHASES, type Phase, Trial, type TrialOptions } from './trial.ts'
 import { verdicts } from './verdicts.ts'
 
 const SHAPES = {
@@ -58,6 +58,7 @@ async function run(given: Given): Promise<void> {
   if (given.tenth) {
     const size = { messages: Math.ceil(messages / 10), queues: Math.ceil(queues / 10) }
     tenth = await Trial.run({ ...options, ...size, phases: phases.filter((each) => !UNCOMPARED.includes(each)) }, print)
+    tenth = tenth.filter(({ name, failure }) => name !== FREE_AFTER_DRAIN || failure !== null)
   }
   const all = verdicts(await Trial.run(options, print), tenth)
   const rows = all.map(({ requirement, result, isMet }) => [requirement, result, isMet ? 'met' : 'MISSED'])

@@ -27,6 +27,7 @@ export const PHASES = [
   'reread',
 ] as const
 export type Phase = (typeof PHASES)[number]
+export const FREE_AFTER_DRAIN = 'free the space of the drain'
 
 export interface TrialOptions {
   messages: number
@@ -129,7 +130,7 @@ export class Trial {
         return await this.#drainBesideBystander(arrivals)
       case 'restore-existing':
         // The drained messages and the restored ones together might not fit on the disk.
-        if (this.#options.phases.includes('drain')) await this.#free('free the space of the drain', async () => {})
+        if (this.#options.phases.includes('drain')) await this.#free(FREE_AFTER_DRAIN, async () => {})
         return await this.#measure(phase, (result) => this.#restore(result, ['--on-conflict', 'replace']))
       case 'delete':
         return await this.#free(phase, () => this.#load.deleteSessions())
