@@ -31,7 +31,7 @@ import {
 } from './contract.ts'
 import { Fault, NO_PAYLOAD } from './errors.ts'
 import type { Expression } from './expression.ts'
-import { forecast, isGuard } from './forecast.ts'
+import { forecast } from './forecast.ts'
 import { toJson } from './json.ts'
 import { type CompiledFields, rewrite, topicOf, unlessDeleted } from './rewrite.ts'
 import { PAYLOAD_TOO_LARGE, Scope } from './scope.ts'
@@ -224,7 +224,9 @@ class Pass extends Scope {
       if (rule.changed !== null && !this.isDeletion) this.#compared = this.#readChanged(rule)
     } catch (fault) {
       this.#fail(rule, counters, fault)
-      return isGuard(rule) ? this.#refuseUnevaluated(rule, counters) : 'failed'
+      // A publisher must not get past a check, stamp or drop by using up the budget before its condition is evaluated.
+      const guards = rule.require !== null || rule.set !== null || rule.drop
+      return guards && fault === OUT_OF_WORK ? this.#refuseUnevaluated(rule, counters) : 'failed'
     }
 
     try {

@@ -38,14 +38,6 @@ const TOPICS_MAX = 32
 /** Topics, each with true if it depends on the message whether it gets there. */
 type Branches = Map<string, boolean>
 
-/**
- * Whether a rule checks, changes or drops the message itself. If its `when` fails, it refuses the message, because a
- * publisher could otherwise evade it with a malformed payload.
- */
-export function isGuard(rule: Rule): boolean {
-  return rule.require !== null || rule.set !== null || rule.drop
-}
-
 /** @param empty a message that has nothing but the topic */
 export function forecast(rules: readonly Rule[], host: RuleHost, empty: Message): Forecast {
   return new Walk(host, empty).run(rules)
@@ -85,11 +77,11 @@ class Walk {
 
   #apply(rule: Rule, topic: string, isBranch: boolean): void {
     const applies = rule.when === null || this.#read(topic, rule.when)
-    if (applies === false || (applies === FAILS && !isGuard(rule))) return add(this.#next, topic, isBranch)
+    if (applies === false || applies === FAILS) return add(this.#next, topic, isBranch)
     const meets = rule.require === null || this.#read(topic, rule.require)
     const moved = rule.set === null ? topic : this.#topicOf(topic, rule.set)
     let conditional = isBranch || applies === UNKNOWN
-    if (applies === UNKNOWN) add(this.#next, topic, isBranch || isGuard(rule))
+    if (applies === UNKNOWN) add(this.#next, topic, isBranch || meets !== true || moved !== topic || rule.drop)
     const report = (action: RuleEffect['action'], to: string | typeof UNKNOWN = UNKNOWN, isPartial = false) =>
       void this.#effects.push({
         rule: rule.name,
@@ -98,18 +90,13 @@ class Walk {
         to: to === UNKNOWN ? null : to,
         conditional: conditional || isPartial,
       })
-    // A refusal also discards the copies that earlier rules have made.
-    const mayRefuse = () => {
-      for (const copy of this.#copies.keys()) this.#copies.set(copy, true)
-    }
     const refuse = () => {
       report('refuse')
-      if (conditional) mayRefuse()
-      else this.#copies.clear()
+      // A refusal also discards the copies that earlier rules have made.
+      if (!conditional) this.#copies.clear()
+      for (const copy of this.#copies.keys()) this.#copies.set(copy, true)
     }
 
-    if (applies === FAILS) return refuse()
-    if (applies === UNKNOWN && isGuard(rule)) mayRefuse()
     if (meets !== true) {
       conditional ||= meets === UNKNOWN
       const aside = rule.otherwise === null ? FAILS : this.#topicOf(topic, rule.otherwise)

@@ -76,10 +76,7 @@ test('the payload is parsed only if it is read, once, and again after a set', ()
 describe('failures', () => {
   const first = { publish: { topic: 'first' } }
   test.each([
-    [{ when: 'payload.x', publish: { topic: 'o' } }, 'pass', 'when', 1],
-    [{ when: 'payload.x', drop: true }, 'refuse', 'when', 0],
-    [{ when: 'payload.x', require: 'false' }, 'refuse', 'when', 0],
-    [{ when: 'payload.x', set: { userProperties: { by: '{clientId}' } } }, 'refuse', 'when', 0],
+    [{ when: 'payload.x', drop: true }, 'pass', 'when', 1],
     [{ changed: 'payload.x', publish: { topic: 'o' } }, 'pass', 'changed', 1],
     [{ publish: { topic: 'o/{payload.x}' }, drop: true }, 'drop', 'publish.topic', 1],
     [{ require: 'payload.x' }, 'refuse', 'require', 0],
@@ -103,9 +100,7 @@ describe('failures', () => {
     [{ require: 'size(text) > 0' }, 'x'.repeat(RULE_LIMITS.payloadBytes + 1), true],
     [{ require: 'payload.x' }, '{}', false],
     [{ publish: { topic: '{payload.x}' } }, '{}', false],
-    [{ when: 'payload.x', drop: true }, '{}', true],
-    [{ when: 'payload.x', require: 'false' }, 'not JSON', true],
-    [{ when: 'payload.x', publish: { topic: 'o' } }, '{}', false],
+    [{ when: 'payload.x', drop: true }, '{}', false],
     [{ drop: true }, '{}', false],
   ])('only a failed rule that would consume the message makes it a dead letter: %j', (rule, payload, isKept) => {
     const { deadLetter, failures } = run([rule], messageOf('t', payload))

@@ -25,7 +25,6 @@ test.each([
   [{ drop: true, enabled: false }, ['a/b']],
   [{ drop: true, when: 'topic == "a/c"' }, ['a/b']],
   [{ drop: true, when: 'user == ""' }, ['Message rule "r0" may drop messages on a/b.', 'a/b?']],
-  [{ drop: true, when: 'topic[5] == "c"' }, ['Message rule "r0" refuses messages on a/b.']],
   [{ require: 'topic == "a/c"' }, ['Message rule "r0" refuses messages on a/b.']],
   [{ set: { topic: '{topic[5]}' } }, ['Message rule "r0" refuses messages on a/b.']],
   [{ set: { topic: 'x{clientId}' } }, [`Message rule "r0" moves messages on a/b to ${UNLISTED}`]],

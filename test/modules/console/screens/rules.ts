@@ -134,7 +134,7 @@ export function rulesTests(harness: Harness): void {
   })
 
   test('hides changes from the role publish, and also the test and payloads from the role read', async () => {
-    const rule = { filter: 'a/#', when: 'double(payload.pin) > 1.0', publish: { topic: 'b' } }
+    const rule = { filter: 'a/#', when: 'double(payload.pin) > 1.0', drop: true }
     await cluster.api('PUT', '/tenants/rule-roles/rules/pin', rule)
     const message = { topic: 'a/b', payload: '{"pin":"secret"}', retain: true, qos: 1 }
     await cluster.api('POST', '/tenants/rule-roles/publish', message)
