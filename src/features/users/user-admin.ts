@@ -193,7 +193,12 @@ export class UserAdmin {
     { checkpoint, ceiling, version }: ChangeOptions & { version?: number | undefined } = {},
   ): Promise<UserInfo> {
     await this.#validate(tenant, [input], false, { ceiling })
-    const hashed = await this.#hashed(tenant, input, checkpoint)
+    // Another hash would disconnect the user's clients, so a repeated password keeps its hash, unless that is an imported kind.
+    const before = this.#find(tenant, input.name)?.user
+    const kept = before?.passwordHash?.startsWith('$scrypt$')
+      ? await this.#keepingHash(input, before, checkpoint)
+      : null
+    const hashed = kept ?? (await this.#hashed(tenant, input, checkpoint))
     const contended = () => beingChanged(input.name)
     return compareAndSet(ATTEMPTS_MAX, contended, async () => {
       const stored = this.#require(tenant, input.name)
@@ -421,12 +426,12 @@ export class UserAdmin {
   async #keepingHash(
     input: UserInput,
     { tenant, passwordHash }: User,
-    checkpoint: Checkpoint,
+    checkpoint?: Checkpoint,
   ): Promise<UserInput | null> {
     const { password } = input
     if (password === undefined) return input
     const isSame = await this.#hashes.run(tenant, () => isHashOf(passwordHash, password))
-    await checkpoint()
+    await checkpoint?.()
     return isSame ? { ...input, passwordHash } : null
   }
 

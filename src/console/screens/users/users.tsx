@@ -268,13 +268,17 @@ function UserDialog({ tenant, user, tenantFromUser, onClose }: UserDialogProps):
         disabled={certificateOnly || generate}
         value={password}
         onChange={setPassword}
-        hint={user?.hasPassword && !generate && 'Leave it empty to keep the current password.'}
+        hint={
+          user?.hasPassword &&
+          !generate &&
+          'Leave it empty to keep the current password. A new one disconnects clients.'
+        }
       />
       <Checkbox
         label={user?.hasPassword ? 'Generate a new secret' : 'Generate a secret'}
         hint={
           user?.hasPassword
-            ? 'It is shown once. The current one stops working.'
+            ? 'It is shown once. The current one stops working, and its clients are disconnected.'
             : 'Recommended for devices. It is shown once.'
         }
         disabled={certificateOnly}

@@ -1,7 +1,7 @@
 import { inspect } from 'node:util'
 import { expect, test, vi } from 'vitest'
 import { problemOfError } from '../../../../src/api/problems.ts'
-import { hashPasswordForMosquitto } from '../../../../src/auth/password.ts'
+import { hashPassword, hashPasswordForMosquitto } from '../../../../src/auth/password.ts'
 import { BrokerError } from '../../../../src/base/errors.ts'
 import { storeEmptyDefault } from '../../../../src/features/users/default-role.ts'
 import { Tokens } from '../../../../src/features/users/tokens.ts'
@@ -23,6 +23,19 @@ test('concurrent changes of different fields of a user are both kept', async () 
   await users.create('t', { name: 'a' })
   await Promise.all([users.update('t', { name: 'a', disabled: true }), users.update('t', { name: 'a', clientId: 'c' })])
   expect(users.show('t', 'a')).toMatchObject({ disabled: true, clientId: 'c' })
+})
+
+test('an update that repeats the password keeps its scrypt hash, and so its clients', async () => {
+  const { users } = setUp()
+  const keepsHash = async (passwordHash: string, password: string) => {
+    await users.import('t', [{ name: 'a', passwordHash }], { onConflict: 'update', dryRun: false })
+    await users.update('t', { name: 'a', password })
+    return users.compare('t', { name: 'a', passwordHash }).hasSameHash
+  }
+  const scrypt = await hashPassword('same', { log2Cost: 4, blockSize: 8, parallel: 1 })
+  expect(await keepsHash(scrypt, 'same')).toBe(true)
+  expect(await keepsHash(scrypt, 'other')).toBe(false)
+  expect(await keepsHash(await hashPasswordForMosquitto('same', 2), 'same')).toBe(false)
 })
 
 test('a file may list all stored users, although the limit is now lower', async () => {
