@@ -488,8 +488,8 @@ export class SessionDriver implements SessionHandler, AttachingClient, Arriving,
   }
 
   /**
-   * Closes the connection if the client is now excluded, or its presence is not recorded. A client that
-   * is still authenticating is skipped, because it is checked when authentication completes.
+   * Closes the connection if the client is now excluded. A client that is still authenticating is skipped, because it is
+   * checked when authentication completes.
    */
   enforceExclusions(): void {
     const { state, identity } = this.#session
