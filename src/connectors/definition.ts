@@ -136,7 +136,9 @@ export function checkDefinition(definition: ConnectorDefinition): DefinitionProb
 
 /** Returns a copy of a connector definition in which secrets and URL credentials are masked. */
 export function redactDefinition(definition: ConnectorDefinition): Values {
-  return redactTable(optionsOf(definition.type), definition)
+  const entries = Object.entries(redactTable(optionsOf(definition.type), definition))
+  // Only top-level options hold addresses. A topic that looks like a URL stays as it is.
+  return Object.fromEntries(entries.map(([name, value]) => [name, maskConnectorUrls(value)]))
 }
 
 /**
@@ -311,7 +313,7 @@ function redactTable(table: OptionTable, values: Values): Values {
 function redactValue(spec: OptionSpec, value: unknown): unknown {
   if (spec.type === 'group') return redactTable(spec.options, value as Values)
   if (spec.type === 'records') return (value as Values[]).map((entry) => redactTable(spec.entries, entry))
-  if (!isSecret(spec) || value === null) return maskConnectorUrls(value)
+  if (!isSecret(spec) || value === null) return value
   return Array.isArray(value) ? value.map(maskHeader) : MASK
 }
 

@@ -16,9 +16,9 @@ export function secretPathOf(url: string): string {
 /** Masks the credentials and the secret path of a value that is a URL, or of the URLs in a list. */
 export function maskConnectorUrls(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(maskConnectorUrls)
-  const masked = maskUrls(value)
-  if (typeof masked !== 'string' || secretPathOf(masked) === '') return masked
-  return masked.replace(URL_PARTS, `$1$2$3/${MASK}$5`)
+  // The path is masked first, because `maskUrls` shows what follows an `@` in it as the host.
+  const hasPath = typeof value === 'string' && secretPathOf(value) !== ''
+  return maskUrls(hasPath ? value.replace(URL_PARTS, `$1$2$3/${MASK}$5`) : value)
 }
 
 function maskUrl(url: string): string {

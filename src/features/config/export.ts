@@ -197,8 +197,8 @@ class ConfigExport {
       return text === String(value) ? value : text
     }
     // Only a connector's URL can hold a secret. Other text that looks like one, such as a topic, stays.
-    const hasSecret =
-      isSecret(spec) || (path[0] === 'connectors' && !isDeepStrictEqual(maskConnectorUrls(value), value))
+    const isConnectorOption = path[0] === 'connectors' && path.length === 3
+    const hasSecret = isSecret(spec) || (isConnectorOption && maskConnectorUrls(value) !== value)
     return hasSecret ? this.#reference(path) : escaped(value)
   }
 

@@ -195,10 +195,10 @@ describe('a running node', () => {
     const hook = { type: 'http', url: `${address('api')}/a`, out: [{ filter: 'a/#' }] }
     const shows = (text: string) =>
       until(async () => expect(await (await call('/tenants/default/connectors/hook')).text()).toContain(text))
-    for (const url of [hook.url, `${hook.url}b`]) {
-      write({ connectors: { hook: { ...hook, url } } })
+    for (const parameter of ['first', 'second']) {
+      write({ connectors: { hook: { ...hook, url: `${hook.url}?${parameter}=1` } } })
       await node.reload()
-      await shows(url)
+      await shows(`?${parameter}=`)
     }
     write({ connectors: { hook: { ...hook, partitions: 7 } } })
     await expect(node.reload()).rejects.toThrow(/connectors\.hook: .*partitions.*cannot be changed/)

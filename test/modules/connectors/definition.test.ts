@@ -106,10 +106,17 @@ describe('secrets', () => {
     ['https://h/hooks/catch/12/abcde/', `https://h/${MASK}`, '/hooks/catch/12/abcde/'],
     ['http://u:p@h:81/hush?a=1', `http://${MASK}@h:81/${MASK}?a=${MASK}`, '/hush'],
     ['https://h/hush/{topic}', `https://h/${MASK}`, '/hush/'],
+    ['https://h/webhook/id@hush/key', `https://h/${MASK}`, '/webhook/id@hush/key'],
   ])('include the path of %s', (url, shown, echoed) => {
     const stored = parseDefinition({ ...HOOK, url })
     expect(redactDefinition(stored).url).toBe(shown)
     expect(maskSecrets(stored, `Cannot POST ${echoed}`)).toBe(`Cannot POST ${MASK}`)
+    expect(parseDefinition(redactDefinition(stored), stored)).toEqual(stored)
+  })
+
+  test('do not include a topic that looks like a URL', () => {
+    const stored = parseDefinition({ ...HOOK, out: [{ filter: 'https://h/things/+' }, { filter: 'https://h/all/#' }] })
+    expect(redactDefinition(stored).out).toEqual(stored.out)
     expect(parseDefinition(redactDefinition(stored), stored)).toEqual(stored)
   })
 
