@@ -41,7 +41,9 @@ test('two of five nodes crash: the others stay in the balancer, and no command d
     const outsider = nodes.find((node) => !home.includes(node))!
     await first.runUntilOk('ranges', 'move', 'retain-1', '--from', from.name, '--to', outsider.name)
     await until(async () =>
-      expect((await first.run('status')).stdout).toContain('(retained messages), because the balancer range-spread is off'),
+      expect((await first.run('status')).stdout).toContain(
+        '(retained messages), because the balancer range-spread is off',
+      ),
     )
     const down = [partner, outsider]
     const names = down
