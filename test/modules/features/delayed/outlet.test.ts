@@ -40,7 +40,7 @@ test.each([
   expect(outlet.refusal({ ...due, tenant: 'other' as TenantId })).toBeNull()
 })
 
-test('due messages wait until the bans are loaded, even if gossip has announced none', async () => {
+test('due messages wait until the bans are loaded', async () => {
   const { records, outlet, admin } = setUp()
   await admin.set({ tenant, kind: 'client', value: 'c' }, {})
   records.setLoaded(false)
