@@ -40,8 +40,6 @@ interface Written {
   isVerified: boolean
 }
 
-const NOT_RECORDED =
-  "Without the messages of streams, this does not count as the cluster's last good backup. Add --record if it should"
 const STATUS_MS_MAX = 5_000
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM'] as const
 
@@ -85,11 +83,7 @@ export async function createBackup(path: string, flags: BackupFlags): Promise<nu
       .finally(() => progress.end())
     const { file, summary, isVerified } = written
     const { header } = summary
-    if (isVerified && tenant === null) {
-      const lacksHistory = flags.history === false && summary.counts.stream > 0
-      if (lacksHistory && !flags.record) printFailure(NOT_RECORDED)
-      else await tryRecordSuccess(client.target, header)
-    }
+    if (isVerified && tenant === null) await tryRecordSuccess(client.target, header)
     const retention =
       keep === undefined
         ? null

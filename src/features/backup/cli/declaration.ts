@@ -13,7 +13,6 @@ export function declareBackup(program: Command) {
     )
     .option('--tenant <tenant>', 'back up only this tenant')
     .option('--no-history', 'leave out the messages of streams, and keep their definitions')
-    .option('--record', "with --no-history: still count it as the cluster's last good backup")
     .addOption(
       new Option(
         '--fallback <url>',

@@ -99,20 +99,6 @@ test("a new cluster keeps the lost one's backups, and its schedule continues", a
   expect((await run(fresh, 'flockmq backup list backups')).stdout.split('\n')[2]).toContain(lost)
 })
 
-test('a backup without the messages of existing streams is a success only on request', async () => {
-  const node = nodes[2]!
-  const isRecorded = async (flags: string) => {
-    const before = (await timesOf(node)).success
-    const { code, stderr } = await run(node, `flockmq backup part.backup --quiet --no-history ${flags}`)
-    const isNewer = (await timesOf(node)).success !== before
-    expect([code, stderr.includes('does not count')]).toEqual([0, !isNewer])
-    return isNewer
-  }
-  expect(await isRecorded('')).toBe(true)
-  expect(await run(node, "flockmq streams create history --filter 'history/#'")).toMatchObject({ code: 0 })
-  expect([await isRecorded(''), await isRecorded('--record')]).toEqual([false, true])
-})
-
 test('a restore reads a pipe without a writable temporary directory', async () => {
   writeFileSync(join(directory, 'file'), '')
   const { code, stdout, stderr } = await run(nodes[2]!, 'cat cluster.backup | TMPDIR=file flockmq restore - --json')
