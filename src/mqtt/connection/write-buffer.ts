@@ -126,13 +126,18 @@ export class WriteBuffer {
     return thresholds.sharedPayloadBytes * (this.memory.budget.isShort ? SHORT_SHARED_PART : 1)
   }
 
+  /** Lowers an output limit to the client's share of the memory. That can cost QoS 0 messages, so it spares tenants that hold little. */
+  withinShare(limit: number): number {
+    return this.memory.isCrowded ? Math.min(limit, this.memory.shareBytes) : limit
+  }
+
   /**
-   * True if `size` more bytes would exceed the client's output limit, or its share of the memory. The share can cost QoS 0
-   * messages, so it spares tenants that hold little. Only bytes that the socket could not send should count, so buffered
-   * output is flushed before deciding. An empty buffer accepts one packet of any size.
+   * True if `size` more bytes would exceed the client's output limit, or its share of the memory. Only bytes that the
+   * socket could not send should count, so buffered output is flushed before deciding. An empty buffer accepts one packet
+   * of any size.
    */
   isFull(size: number, limit: number): boolean {
-    const max = this.memory.isCrowded ? Math.min(limit, this.memory.shareBytes) : limit
+    const max = this.withinShare(limit)
     if (this.unsentBytes + this.pendingBytes + size <= max) return false
     if (this.#closed) return true
     if (this.#suspended) return this.waitingBytes > 0

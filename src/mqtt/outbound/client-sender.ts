@@ -295,7 +295,11 @@ export class ClientSender implements Subscriber, DeliveryHandler, RetainedTarget
   }
 
   credit(): number {
-    return this.output.waitingBytes > this.outputBytesMax / 2 || this.load?.isFull ? 0 : this.outbound.room
+    const { output, outputBytesMax } = this
+    // A share can be smaller than one turn's output, so only what the socket could not send counts against it.
+    const isBehind =
+      output.waitingBytes > outputBytesMax / 2 || output.unsentBytes > output.withinShare(outputBytesMax) / 2
+    return isBehind || this.load?.isFull ? 0 : this.outbound.room
   }
 
   onAck({ type, packetId, reasonCode }: AckView): void {

@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest'
 import { Broker } from './model/broker.ts'
 import { check } from './model/check.ts'
+import { MISSED_UNREAD } from './model/missing.ts'
 import type { Settings } from './model/session.ts'
 import { parseCase } from './program.ts'
 import { judge, newReport, using } from './search.ts'
@@ -64,6 +65,19 @@ test.each([
   history.connections[0]!.arrivals.splice(index, 1)
   const verdict = check(history)
   expect([verdict.differences.map(({ kind }) => kind), verdict.excuses]).toEqual([kinds, excuses])
+})
+
+test.each([
+  ['stop-reads', 0, MISSED_UNREAD],
+  ['stop-reads', 1, 'missing message in a group'],
+  ['stop-acks', 0, 'missing message in a group'],
+])("after a member's %s, a group's lost message at QoS %i is a %s", async (stall, qos, kind) => {
+  const { history } = await run(`
+    a subscribe topic=$share/g/t/a qos=1
+    a ${stall}
+    b publish topic=t/a qos=${qos}`)
+  history.connections[0]!.arrivals.length = 0
+  expect(check(history).differences.map(({ kind }) => kind)).toEqual([kind])
 })
 
 test('a star in a topic is the number of the message', async () => {

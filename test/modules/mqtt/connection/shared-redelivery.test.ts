@@ -1,5 +1,6 @@
-import { expect, test, vi } from 'vitest'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { BrokerError } from '../../../../src/base/errors.ts'
+import { useThresholds } from '../../../simulation/reference/thresholds.ts'
 import { type Client, Harness } from './harness.ts'
 
 function publishesAt(client: Client) {
@@ -61,6 +62,21 @@ test('a failed redelivery is retried', async () => {
   expect(stays.payloads()).toEqual([])
   await harness.run(1_000)
   expect([kept, ...stays.payloads()].sort()).toEqual(['one', 'two'])
+})
+
+test('while memory is short, QoS 0 messages avoid a member whose output has reached its share', async () => {
+  onTestFinished(useThresholds({ memoryShortBytes: 3_000 }))
+  const harness = await new Harness().start()
+  const members = [await harness.subscriber('$share/g/t'), await harness.subscriber('$share/g/t')]
+  const publisher = await harness.connect()
+  members[0]!.transport.stuck = true
+  for (let i = 0; i < 40; i++) {
+    publisher.publish('t', 'x'.repeat(500))
+    await harness.settle()
+  }
+  members[0]!.transport.drain()
+  await harness.settle()
+  expect(members.flatMap((member) => member.payloads()).length).toBe(40)
 })
 
 test('a member of an ordered group that stops acknowledging is suspended until it acknowledges again', async () => {

@@ -29,6 +29,11 @@ const hasExpired = ({ firstSentMs, expirySeconds }: Published, atMs: number): bo
 const unexplained = ({ arrivals }: Subscriber, deliveries: Delivery[]): Arrival[] =>
   arrivals.filter(({ atMs, dup }) => !dup && !deliveries.some((each) => each.atMs === atMs))
 
+const wasUnread = ({ connections }: Subscriber, message: Published, dueMs: number): boolean =>
+  connections.some(({ stalls }) =>
+    stalls.some(({ of, fromMs, untilMs }) => of === 'reads' && fromMs < dueMs && untilMs > message.sentMs),
+  )
+
 export function checkLive(run: Run, subscriber: Subscriber, deliveries: Delivery[]): void {
   const live = deliveries.filter(({ causes }) => causes.some(({ way }) => way === 'live'))
   for (const message of run.messages.filter((each) => each.happens === 'surely' || each.mayBeDroppedForRate)) {
@@ -60,11 +65,8 @@ export function checkLive(run: Run, subscriber: Subscriber, deliveries: Delivery
     const detail = `did not get ${nameOf(message)}${later ? `, but got ${nameOf(later)}` : ''}`
     // If the message was discarded later, the fault is that another topic has overtaken it.
     const isOvertaken = mayBeDiscarded && later!.topic !== message.topic
-    const wasUnread = subscriber.connections.some(({ stalls }) =>
-      stalls.some(({ of, fromMs, untilMs }) => of === 'reads' && fromMs < dueMs && untilMs > message.sentMs),
-    )
     const missing =
-      wasUnread && copies.some((copy) => copy!.qos === 0)
+      wasUnread(subscriber, message, dueMs) && copies.some((copy) => copy!.qos === 0)
         ? MISSED_UNREAD
         : missingKindOf(run, message, labelOf(message, message.qos), subscriber.statesMet(spanOf(message)))
     const kind = isOvertaken ? disorderOf(message, later!.causes[0]!.message) : missing
@@ -242,8 +244,13 @@ export function checkGroups(run: Run, deliveries: Delivery[]): void {
       if (!members.some((states) => states.every(serves))) continue
       if (run.excuse('lost with a member that left its group', !members.every(isSafe))) continue
       if (run.excuse(EXPIRED, hasExpired(message, run.history.endMs + patienceOf(run.history)))) continue
-      if (!run.excuse(DROPPED, mayGroupDrop(run, group, message)))
-        run.report(missingKindOf(run, message, 'message in a group'), group, `no member got ${nameOf(message)}`, true)
+      if (run.excuse(DROPPED, mayGroupDrop(run, group, message))) continue
+      const takesAtQos0 = ({ subscriptions }: State) =>
+        subscriptions.some((own) => own.filter === group && copyFor([own], message).qos === 0)
+      const mayMiss = (member: Subscriber, i: number) =>
+        members[i]!.some(takesAtQos0) && wasUnread(member, message, arrivesByMs(run, member, message.lastSentMs, 0))
+      const kind = run.subscribers.some(mayMiss) ? MISSED_UNREAD : missingKindOf(run, message, 'message in a group')
+      run.report(kind, group, `no member got ${nameOf(message)}`, true)
     }
   }
 }
