@@ -47,7 +47,10 @@ export interface FileTarget {
   keeps?(key: string, field: string, from: Field, to: Field): boolean
   /** Whether the removal of a field from the file must wait, because it would drop stored jobs. */
   holds?(key: string, field: string): boolean
-  /** Returns the fields of this node's file that still count with the value that it last said. */
+  /**
+   * Returns the fields of this node's file that still count with their earlier values.
+   * @param before what the file last said, or for a file that is new, the value in force
+   */
   postponed?(file: Fields, before: Fields): Fields
   /** Returns what a node's file last said, if the kind's own record has that. */
   fileOf?(key: string, node: string): Fields | undefined
@@ -230,7 +233,8 @@ export class FileFollower {
     const { name, target } = kind
     const [read, last] = [this.#file?.get(key), this.#last.get(key)]
     const stored = fileRecord(state, name, key)
-    const file = read && target?.postponed ? { ...read, ...target.postponed(read, stored?.files[self] ?? {}) } : read
+    const postponed = read && target?.postponed?.(read, stored?.files[self] ?? stored?.value ?? {})
+    const file = postponed ? { ...read, ...postponed } : read
     const fileOf = (node: string): Fields | null =>
       target?.fileOf?.(key, node) ?? stored?.files[node] ?? (hasReported(state, name, node) ? {} : null)
     const nodes = [...kind.nodes(key)].filter((node) => node !== self && !state.gone.has(node))

@@ -281,6 +281,8 @@ test.each([
   await reload('a', { ...withLimit(none), edition: 2 })
   expect([stored(), stored('limit'), nodes.a!.pending(), nodes.a!.warnings()]).toEqual([2, former, [], []])
   await reload('a', withLimit(none))
+  await start('d', withLimit(none))
+  expect([stored('limit'), nodes.d!.warnings(), disputed()]).toEqual([former, [], []])
   cluster.apply({ type: 'gate', gate: 'lifted-limits' })
   await cluster.run()
   expect([stored('limit'), disputed()]).toEqual([none, []])
