@@ -213,7 +213,8 @@ describe('orderedGroups', () => {
     const widest = async (qos: QoS) => Math.max(...(await spread(publishers, members, `${group}/job`, qos)))
     expect(await widest(1)).toBeGreaterThan(1)
 
-    await set({ orderedGroups: ['other', group] })
+    // A new queue would move the keys once more, when the clean members join it.
+    await set({ orderedGroups: ['other', group], queueOrderedGroups: false })
     await until('the window is 1', async () => (await widest(1)) === 1)
     const receivers = () => members.map(({ got }) => got.map(({ payload }) => payload.toString()).sort())
     const atQos1 = receivers()
