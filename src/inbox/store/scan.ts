@@ -1,10 +1,7 @@
 import { compareBytes } from '../../kv/engine/bytes.ts'
 import type { Bounds, Cursor } from '../../kv/engine/engine.ts'
 import type { Reader } from '../../kv/range/coprocessor.ts'
-import { inboxEnd, isEntryKey, rangeMetadataEnd, startOf } from './schema.ts'
-
-/** The cursor steps over at most this many keys to reach the next inbox. Then it seeks, which costs ten steps. */
-const STEPS_BEFORE_SEEK = 8
+import { inboxEnd, rangeMetadataEnd, startOf } from './schema.ts'
 
 /**
  * Calls `visit` for each stored session in `bounds`, skipping the queued messages. `visit` gets a cursor at the
@@ -16,7 +13,7 @@ export function scanInboxes(
   bounds: Bounds,
   visit: (start: Buffer, cursor: Cursor) => boolean,
 ): Buffer | null {
-  const cursor = reader.cursor(bounds)
+  const cursor = inboxCursor(reader, bounds)
   try {
     for (let found = cursor.next(); found;) {
       const start = startOf(cursor.key)
@@ -35,14 +32,15 @@ export function scanInboxes(
 }
 
 /**
- * Moves the cursor to the first key after an inbox, and returns false if there is none. It seeks past queue entries,
- * because stepping would read their payloads.
+ * Opens a cursor for a scan that reads only the first records of each inbox. The caller must not step beyond the queue's
+ * state: the entries follow, and a drained queue leaves millions of deleted keys there, which take seconds to step over.
  */
+export function inboxCursor(reader: Reader, bounds: Bounds): Cursor {
+  return reader.cursor({ ...bounds, noReadAhead: true })
+}
+
+/** Moves the cursor to the first key after an inbox, and returns false if there is none. */
 export function skipInbox(cursor: Cursor, start: Uint8Array): boolean {
   const end = inboxEnd(start)
-  let found = cursor.valid
-  for (let left = STEPS_BEFORE_SEEK; found && compareBytes(cursor.key, end) < 0; left--) {
-    found = left > 0 && !isEntryKey(cursor.key, start) ? cursor.next() : cursor.seek(end)
-  }
-  return found
+  return cursor.valid && (compareBytes(cursor.key, end) >= 0 || cursor.seek(end))
 }

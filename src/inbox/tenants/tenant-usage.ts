@@ -16,7 +16,7 @@ import { decodeGroup } from '../groups/store/group-record.ts'
 import { partitionIn } from '../partitions/store/partitions.ts'
 import { decodeQueueState, storedBytes, storedMessages } from '../queue/store/queue-record.ts'
 import { countSession, decodeSession } from '../sessions/store/session-record.ts'
-import { skipInbox } from '../store/scan.ts'
+import { inboxCursor, skipInbox } from '../store/scan.ts'
 import {
   GROUP_MARK,
   isTransientMember,
@@ -233,7 +233,7 @@ export class InboxUsageScan {
     this.#range = range
     this.#from = from
     this.#schedule = schedule
-    this.#cursor = reader.cursor({})
+    this.#cursor = inboxCursor(reader, {})
     this.#more = this.#cursor.next()
     this.#slice()
   }

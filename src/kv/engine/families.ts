@@ -14,4 +14,6 @@ export interface Bounds {
 export interface CursorBounds extends Bounds {
   /** Promises that every key is valid UTF-8, which lets an engine read them faster. */
   hasTextKeys?: boolean | undefined
+  /** Reads no row before the caller moves to it. Reading ahead would step over each deleted key that the caller skips. */
+  noReadAhead?: boolean | undefined
 }

@@ -65,6 +65,7 @@ export class BoundedReader implements Reader {
       start: laterStart(this.#bounds.start, bounds.start),
       end: earlierEnd(this.#bounds.end, bounds.end),
       hasTextKeys: bounds.hasTextKeys,
+      noReadAhead: bounds.noReadAhead,
     })
   }
 }

@@ -225,7 +225,7 @@ export class RocksCursor implements Cursor {
 
   #fill(): boolean {
     if (this.#iterator === null || this.#finished) return this.#invalidate()
-    const count = this.#carefulReads-- > 0 ? 1 : this.#rowsNext
+    const count = this.#carefulReads-- > 0 || this.#bounds.noReadAhead ? 1 : this.#rowsNext
     if (this.#isAstray || this.#read(this.#iterator, count) !== null) this.#recover()
     if (this.#isTimedOut) {
       this.#invalidate()
