@@ -109,7 +109,11 @@ export class SizeEstimator {
       return { bytes, middle: null }
     }
     const valid = known !== undefined && known.version === epoch.version
-    const isOld = valid && (this.#clock.monotonic() - known.atMs > KEEP_MS || this.#hasGrown(descriptor, KEEP_BYTES))
+    // A range that cannot split, such as one huge queue, is scanned as much less often as its scan is longer.
+    const factor = known?.middle === null ? Math.max(1, Math.min(known.bytes, bytes) / splitBytes) : 1
+    const isOld =
+      valid &&
+      (this.#clock.monotonic() - known.atMs > factor * KEEP_MS || this.#hasGrown(descriptor, factor * KEEP_BYTES))
     const isStale = !valid || (isOld && this.#indexes.get(id) !== index)
     if (!isStale) return known
     let isBeingScanned = false

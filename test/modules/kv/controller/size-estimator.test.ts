@@ -101,6 +101,25 @@ test('a range is scanned again only after it has applied entries', async () => {
   expect(await bytesAfterScan(2)).toBe((KEYS - 1) * 40_006)
 })
 
+test('a range that cannot split is scanned less often the larger it is, until its family shrinks', async () => {
+  const { world, sizes, descriptor, engine } = await setup(40_000, () => null)
+  const cursor = vi.spyOn(engine, 'cursor')
+  let index = 0
+  const scansIn = async (minutes: number) => {
+    cursor.mockClear()
+    for (let minute = 0; minute < minutes; minute++) {
+      sizes.of(descriptor(), ++index, (KEYS * 40_006) / 10)
+      await world.run(60_000)
+    }
+    return cursor.mock.calls.filter(([, bounds]) => bounds?.start === undefined).length
+  }
+  expect(await scansIn(95)).toBe(1)
+  expect(await scansIn(95)).toBe(1)
+  await scansIn(15)
+  vi.spyOn(engine, 'bytes').mockReturnValue((KEYS * 40_006) / 3)
+  expect(await scansIn(40)).toBe(1)
+})
+
 test('a range far above the split size is divided with two scans of its keys, not one for each halving', async () => {
   const { world, sizes, descriptor, engine } = await setup(40_000)
   const cursor = vi.spyOn(engine, 'cursor')
