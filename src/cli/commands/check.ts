@@ -173,5 +173,7 @@ export async function openOfflineEngine(dataDir: DataDirectory): Promise<Engine>
   const { config } = loadFlags({ data: dataDir.path, set: ['store.engine=auto', 'store.acceptLoss=false'] }, ['store.'])
   const log = { ...silentLogger, error: (_fields: object, message: string) => printFailure(message) }
   const context = { log, hostId: dataDir.hostId, dataPath: dataDir.path, version: version() }
-  return await openEngine(config.store, context)
+  // In another shape than the node's, RocksDB would start to rewrite all queues.
+  const { processBytesMax } = config.mqtt.limits
+  return await openEngine({ ...config.store, processBytesMax }, context)
 }

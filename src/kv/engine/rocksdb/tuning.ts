@@ -140,11 +140,12 @@ export function isUniversal(options: TuningOptions, name: string): boolean {
  * `memtableBytes` that gives universal compaction even larger flushes keeps that, because it writes less.
  *
  * Queues that have outgrown the free space keep this shape in any case, because a universal compaction would not fit.
+ * Small queues on a disk that something else has filled do not: they would need as much space, and more memory.
  */
 export function needsBulkQueues(options: TuningOptions, space: { inboxBytes: number; freeBytes: number }): boolean {
   const { diskBytes = 0, processBytesMax = Number.POSITIVE_INFINITY } = options
   if (diskBytes < BULK_QUEUES_FROM_DISK_BYTES) return false
-  if (space.inboxBytes > space.freeBytes) return true
+  if (space.inboxBytes > Math.max(space.freeBytes, BULK_COMPACTION_BYTES_MAX)) return true
   const hasMemory = hasBulkMemtables(options) && processBytesMax >= BULK_QUEUES_FROM_BYTES
   return hasMemory && flushedBytes(options, 'inbox') < BULK_MEMTABLE_BYTES
 }

@@ -306,8 +306,8 @@ export class RaftGroup {
   }
 
   /**
-   * Records how much of a snapshot has been verified or sent. The log may grow by as much, so a range of any size is copied only
-   * once, as long as it is written more slowly than it is copied.
+   * Records how much of a snapshot has been verified or sent. The log may grow by as much, so a range of any size is
+   * copied only once, as long as it is written more slowly than it is copied.
    */
   noteSnapshotBytes(bytes: number): void {
     this.#snapshotBytes = Math.max(this.#snapshotBytes, bytes)

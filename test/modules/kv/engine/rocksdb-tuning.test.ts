@@ -77,6 +77,11 @@ describe('the options', () => {
     expect([compaction, compression]).toEqual([isBulk ? undefined : 'universal', false])
   })
 
+  test('a disk that other data has filled does not give a small node bulk queues', () => {
+    const tuning = { diskBytes: 100 * GIB, processBytesMax: 224 * MIB }
+    expect(needsBulkQueues(tuning, { inboxBytes: 50 * MIB, freeBytes: 10 * MIB })).toBe(false)
+  })
+
   test('retained messages are compressed once they are large, and queues never', () => {
     const compressed = (bytes: number) => {
       const { columns } = openOptions({}, { retain: { bytes }, inbox: { bytes } })
