@@ -120,11 +120,13 @@ export class StoredMessages {
   /** Dead letters come last, so that a job that fails in the meantime is not missed. */
   async #spans(): Promise<Span[]> {
     const reports = await readPartitions(this.#ranges, this.#root)
-    return reports.flatMap(({ division, incarnation, appended: to, deadLetters }) => {
+    return reports.flatMap(({ division, incarnation, firstSequence, appended: to, deadLetters }) => {
       const key = partitionStart(this.#root, division?.partition ?? 0)
       const partition = { key, incarnation, hasDeadLetters: deadLetters !== undefined, unmatched: new SequenceSet() }
-      const parts = to === 0 ? [] : partition.hasDeadLetters ? [false, true] : [false]
-      return parts.map((isDead) => ({ partition, isDead, from: 1, to }))
+      // The delivered messages before `firstSequence` may still be deleted keys, which are slow to step over.
+      const spans = [{ partition, isDead: false, from: Math.max(1, firstSequence), to }]
+      if (partition.hasDeadLetters) spans.push({ partition, isDead: true, from: 1, to })
+      return spans.filter(({ from }) => from <= to)
     })
   }
 

@@ -41,10 +41,10 @@ function job(timestamp: number, sequence = timestamp): RestoredEntry {
 }
 
 /** A queue with the jobs of these times, numbered from 1, which is read in pages of ten. */
-function queueOf(timestamps: number[]) {
+function queueOf(timestamps: number[], firstSequence = 0) {
   const seen = { reads: 0, restored: [] as number[] }
   const query = async (_key: Uint8Array, { type, from, to }: { type: string; from: number; to: number }) => {
-    if (type === 'report') return { queues: [{ incarnation: 1, appended: timestamps.length }] }
+    if (type === 'report') return { queues: [{ incarnation: 1, firstSequence, appended: timestamps.length }] }
     seen.reads++
     const values = timestamps.slice(from - 1, Math.min(to, from + 9)).map((timestamp) => job(timestamp).value)
     return { sequences: values.map((_, at) => from + at), values, examined: from + values.length - 1 }
@@ -80,6 +80,12 @@ test('a part reads only the pages that cover its times, even if each page mixes 
     await merge(entries, first === 1)
   }
   expect(seen).toEqual({ reads: 200, restored: range(501, 100) })
+})
+
+test('the delivered part of a queue is not read', async () => {
+  const { seen, merge } = queueOf(range(1, 1_000), 991)
+  expect(await merge([job(990), job(991)], true, true)).toMatchObject({ present: 1 })
+  expect(seen).toEqual({ reads: 2, restored: [990] })
 })
 
 test('a stored message matches one copy in the backup, and a repeated part gets the same result', async () => {
