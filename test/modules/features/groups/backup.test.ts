@@ -11,6 +11,8 @@ import { until } from '../../../support/wait.ts'
 
 async function connect({ url }: Broker): Promise<MqttClient> {
   const client = await connectAsync(`mqtt://127.0.0.1:${new URL(url).port}`, { reconnectPeriod: 0 })
+  // Otherwise a publish would wait indefinitely for its PUBACK after a disconnect.
+  client.once('close', () => client.end(true))
   onTestFinished(() => client.endAsync(true))
   return client
 }
