@@ -354,6 +354,7 @@ export const LONG: readonly string[] = [
   'faults/cluster/upgrade',
   'faults/durability/bad-disk',
   'faults/durability/check-cli',
+  'faults/durability/filled-disk',
   'faults/durability/slow-disk',
   'faults/years/years',
   'modules/api/fuzz',
