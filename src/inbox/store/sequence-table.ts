@@ -39,12 +39,19 @@ export class SequenceTable {
       : (known ?? undefined)
   }
 
+  /** Reads these rows with one storage call, and caches none. */
+  getMany(sequences: readonly number[]): (Uint8Array | undefined)[] {
+    const keys = sequences.map((sequence) => sequenceKey(this.#prefix, sequence))
+    const stored = getMany(this.#reader, keys)
+    return sequences.map((sequence, i) => (this.#isUnread(sequence) ? stored[i] : this.get(sequence)))
+  }
+
   /**
    * Prefetches the rows with these sequence numbers in one storage read, so that {@link get} later finds them in
    * memory.
    */
   load(sequences: readonly number[]): void {
-    const missing = sequences.filter((sequence) => sequence > this.#clearedTo && !this.#known.has(sequence))
+    const missing = sequences.filter((sequence) => this.#isUnread(sequence))
     const keys = missing.map((sequence) => sequenceKey(this.#prefix, sequence))
     const values = getMany(this.#reader, keys)
     for (let i = 0; i < missing.length; i++) this.#known.set(missing[i]!, values[i] ?? null)
@@ -79,7 +86,10 @@ export class SequenceTable {
     }
   }
 
-  /** Yields the rows in [first, last], in no particular order. The caller may change the current row. */
+  /**
+   * Yields the rows in [first, last], the cached ones first. The caller may change the current row. A step of a session's
+   * purge may stop early, so which rows the released commands cache for a session must never change.
+   */
   *between(first: number, last: number): Generator<{ sequence: number; value: Uint8Array }> {
     for (const [sequence, value] of this.#known) {
       if (value !== null && sequence >= first && sequence <= last) yield { sequence, value }
@@ -112,6 +122,10 @@ export class SequenceTable {
     yield* known.reverse()
   }
 
+  #isUnread(sequence: number): boolean {
+    return sequence > this.#clearedTo && !this.#known.has(sequence)
+  }
+
   #bounds(from: number, to: number): { start: Buffer; end: Buffer } {
     return { start: sequenceKey(this.#prefix, from), end: sequenceKey(this.#prefix, to) }
   }
@@ -124,8 +138,7 @@ export class SequenceTable {
     try {
       while (cursor.next()) {
         const sequence = sequenceOf(cursor.key)
-        if (sequence > this.#clearedTo && !this.#known.has(sequence))
-          rows.push({ sequence, value: Buffer.from(cursor.value) })
+        if (this.#isUnread(sequence)) rows.push({ sequence, value: Buffer.from(cursor.value) })
       }
     } finally {
       cursor.close()

@@ -6,8 +6,16 @@ import { decodePack, encodePack, entriesAt, entriesIn, isPack } from '../../../s
 import { QUEUE_RECORD } from '../../../src/inbox/queue/store/queue-record.ts'
 import { NO_LAG } from '../../../src/inbox/queue/store/types.ts'
 import { reconcileInboxes } from '../../../src/inbox/reconcile/inbox.ts'
+import { inboxCoprocessor } from '../../../src/inbox/store/coprocessor.ts'
 import { readRecord } from '../../../src/inbox/store/records.ts'
-import { ALL_TENANTS, groupInbox, inboxStart, isEntryKey, startOf } from '../../../src/inbox/store/schema.ts'
+import {
+  ALL_TENANTS,
+  groupInbox,
+  inboxStart,
+  isEntryKey,
+  sequenceOf,
+  startOf,
+} from '../../../src/inbox/store/schema.ts'
 import type { Command } from '../../../src/inbox/store/tables.ts'
 import type { Write } from '../../../src/kv/engine/engine.ts'
 import { copiedRows } from '../../../src/kv/engine/scan.ts'
@@ -192,6 +200,51 @@ test('a batch that ends a session leaves none of the entries that it has appende
   const clean = { ...attach(true), connection: '2' }
   twins.apply({ type: 'discard', key, incarnation, sequence: 3 }, ...inserts(20), clean)
   expect(entryRows(twins.packed)).toEqual([])
+})
+
+// A node of 0.8.0 may apply the same log entry.
+test.each([
+  { earlier: 'trim', left: [29, 30, 31, 32, 33] },
+  { earlier: 'discard', left: [9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19] },
+])('without packs, a step of a purge deletes the oldest entries also after a $earlier', ({ earlier, left }) => {
+  const lone = new Lone()
+  const incarnation = incarnationOf(lone.apply({ ...attach(), limits: { ...limits, bytesMax: 2 ** 30 } } as Command)[0])
+  // Eight such entries use up a step.
+  const large = insert(key, incarnation, `${'x'.repeat(2 ** 21)}1`)
+  const fence = { key, incarnation, connection: '1', messages: 0, bytes: 0, window: 40 }
+  lone.apply(...new Array<Command>(33).fill(large), { type: 'trim', ...fence, number: 1, ranges: [], floor: 1 })
+  lone.apply(
+    earlier === 'trim'
+      ? { type: 'trim', ...fence, number: 2, ranges: [1, 20], floor: 21 }
+      : { type: 'discard', key, incarnation, sequence: 20 },
+    { type: 'discard', key, incarnation, sequence: null },
+  )
+  const stored = entryRows(lone).map((row) => sequenceOf(row.key))
+  expect(stored.slice(0, left.length)).toEqual(left)
+  expect(readRecord(lone.reader, key, QUEUE_RECORD)!.head).toBe(left[0])
+})
+
+test('a job is restored to the end of a pack, from which the same batch has deleted it', () => {
+  const twins = new Twins()
+  const to = inboxStart(TENANT, groupInbox({ tenant: TENANT, group: 'g', filter: 'f', ordered: false }))
+  const incarnation = incarnationOf(
+    twins.apply({ type: 'join', key: to, member: 'a', incarnation: 1, options, limits })[0],
+  )
+  twins.apply(...Array.from({ length: 16 }, () => insert(to, incarnation, 'm')))
+  const { value } = entryRows(twins.plain).at(-1)!
+  const part = { backup: 'b', replace: false, isFirst: true, isLast: true, session: null, subscriptions: [] }
+  const entries = [{ sequence: 16, packetId: 0, member: '', value }]
+  twins.apply(
+    { type: 'discard', key: to, incarnation, sequence: 16 },
+    { type: 'restore', key: to, ...part, entries, extension: { keepsPlaces: true, mayPack: true } },
+  )
+  expect(entryRows(twins.packed)).toHaveLength(16)
+})
+
+test('the prefetch of dead letters reaches them however far apart they are', () => {
+  const page = { from: 1, to: 1_000_000, limit: 10, bytesMax: 1_000 }
+  const scan = inboxCoprocessor.scanOf!({ type: 'entries', key, incarnation: 1, isDead: true, ...page })!
+  expect(sequenceOf(scan.end)).toBeGreaterThan(page.to)
 })
 
 test('a backup continues in the middle of a pack', () => {

@@ -243,6 +243,7 @@ function append(txn: InboxTxn, inbox: InboxState, value: Uint8Array, mayPack: bo
   txn.effects.push({ type: 'grown', name: inbox.name, incarnation: queue.incarnation, entry, bytes: value.length })
 }
 
+/** @param mayPack must be false unless `sequence` is new */
 function store(
   txn: InboxTxn,
   inbox: InboxState,
@@ -254,7 +255,7 @@ function store(
   // Copy the encoded message before storing it, because it may be a view into the buffer of a Raft log entry.
   const copy = Buffer.from(value)
   const entries = inbox.entries(queue.incarnation)
-  if (mayPack && sequence === queue.tail && !isReleased(copy)) entries.append(sequence, copy, false, true)
+  if (mayPack && !isReleased(copy)) entries.append(sequence, copy, false, true)
   else entries.put(sequence, copy)
   txn.addUsage(queue, 1, copy.length)
   trackStored(queue, sequence, copy)
@@ -308,7 +309,10 @@ function appendToGroup(
     }
     const ids = idsInUse.get(name)
     if (member === undefined || ids === undefined || ids.has(packetId)) {
-      if (!isReleased(value)) store(txn, inbox, queue, value, mayPack, place(wanted))
+      if (isReleased(value)) continue
+      const { tail } = queue
+      const sequence = place(wanted)
+      store(txn, inbox, queue, value, mayPack && sequence > tail, sequence)
       continue
     }
     ids.add(packetId)

@@ -65,7 +65,7 @@ export class EntryTable {
   }
 
   /**
-   * Adds an entry after all others.
+   * Adds an entry whose sequence number was never used.
    * @param isShortLived true if it will probably be deleted before it has to be written to disk
    */
   append(sequence: number, value: Uint8Array, isShortLived: boolean, mayPack: boolean): void {
@@ -96,12 +96,8 @@ export class EntryTable {
   deleteBetween(first: number, last: number): void {
     for (let sequence = first, loadedTo = 0; sequence <= last; sequence++) {
       if (sequence > loadedTo && last - sequence > SPAN_ENTRIES) {
-        const ends: number[] = []
-        const upTo = Math.min(spanEnd(last), this.#tail)
-        for (let end = spanEnd(sequence); end <= upTo && ends.length < SEARCHED_SPANS_MAX; end += SPAN_ENTRIES)
-          ends.push(end)
-        this.#rows.load(ends)
-        loadedTo = ends.at(-1) ?? last
+        loadedTo = spanEnd(Math.min(last, sequence + (SEARCHED_SPANS_MAX - 1) * SPAN_ENTRIES))
+        this.#findPacks(sequence, loadedTo)
       }
       this.delete(sequence)
     }
@@ -120,7 +116,8 @@ export class EntryTable {
   /** Yields the entries in [first, last], in no particular order. The caller may change the current one. */
   *between(first: number, last: number): Generator<StoredEntry> {
     this.flush()
-    for (const row of this.#rows.between(first, spanEnd(last))) yield* entriesIn(row.sequence, row.value, first, last)
+    const lastRow = this.#packOf(last) === null ? last : spanEnd(last)
+    for (const row of this.#rows.between(first, lastRow)) yield* entriesIn(row.sequence, row.value, first, last)
   }
 
   /** Yields the entries in [first, last] in order. The caller may delete the current one. */
@@ -173,7 +170,20 @@ export class EntryTable {
     const end = spanEnd(sequence)
     const known = this.#packs?.get(end)
     if (known !== undefined || end > this.#tail) return known ?? null
-    const value = this.#rows.get(end)
+    return this.#examine(end, this.#rows.get(end))
+  }
+
+  /** Examines the spans that end in [first, last] with one storage read. */
+  #findPacks(first: number, last: number): void {
+    const ends: number[] = []
+    for (let end = spanEnd(first); end <= Math.min(last, this.#tail); end += SPAN_ENTRIES) {
+      if (!this.#packs?.has(end)) ends.push(end)
+    }
+    for (const [i, value] of this.#rows.getMany(ends).entries()) this.#examine(ends[i]!, value)
+  }
+
+  /** Records whether the last row of a span is a pack. */
+  #examine(end: number, value: Uint8Array | undefined): Pack | null {
     const pack = value !== undefined && isPack(value) ? { entries: decodePack(value), isChanged: false } : null
     this.#packs ??= new Map()
     this.#packs.set(end, pack)

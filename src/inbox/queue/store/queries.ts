@@ -25,10 +25,14 @@ function prefixOf({ key, incarnation, isDead }: EntriesQuery): Buffer {
   return partStart(key, incarnation, isDead ? PART_DEAD : PART_ENTRY)
 }
 
-/** A row may hold many entries, so the keys bound the scan. The factor allows for gaps, and for the cursor's read-ahead. */
+/**
+ * A row may hold many entries, so the keys bound the scan. The factor allows for gaps, and for the cursor's read-ahead.
+ * Dead letters are far apart and never packed, so only their number bounds it.
+ */
 function entriesScan(request: EntriesQuery): Scan {
-  const { from, to, limit, bytesMax } = request
-  return { ...rowBounds(prefixOf(request), from, Math.min(to, from + 2 * limit)), keysMax: limit, bytesMax }
+  const { from, to, limit, bytesMax, isDead } = request
+  const last = isDead ? to : Math.min(to, from + 2 * limit)
+  return { ...rowBounds(prefixOf(request), from, last), keysMax: limit, bytesMax }
 }
 
 function readEntries(request: EntriesQuery, reader: Reader): EntriesResult {
