@@ -172,6 +172,14 @@ const DEFAULTS = {
   /** Maximum bytes of the retained messages that wait in a persistent session's queue. One may always wait. */
   queuedRetainedBytesMax: 8 * 1024 * 1024,
 
+  // Storing a queue
+
+  /**
+   * This many consecutive entries that one batch appends to a queue are stored as one row. It is part of the stored
+   * format, so the default never changes, and a test keeps one value for all nodes and the whole life of their data.
+   */
+  spanEntries: 16,
+
   // Reading a queue
 
   /** Maximum entries in one read from a session's stored queue. */

@@ -1,4 +1,6 @@
 /** A worker process that runs the seeds it is sent, one at a time. */
+import { THRESHOLD_DEFAULTS } from '../../src/domain/thresholds.ts'
+import { crossings, SMALL_VALUES, useThresholds } from './reference/thresholds.ts'
 import type { Counts } from './stores/run.ts'
 
 export interface Task {
@@ -17,11 +19,17 @@ export interface Outcome {
   cpuMs: number
 }
 
+/** The workloads hardly ever fill a span of the default size, so two seeds in three make smaller packs. */
+const SPANS = [THRESHOLD_DEFAULTS.spanEntries, ...SMALL_VALUES.spanEntries]
+
 process.on('message', async ({ world, seed, options }: Task) => {
   const began = process.cpuUsage()
   const outcome: Outcome = { seed, counts: null, error: '', cpuMs: 0 }
+  useThresholds({ spanEntries: SPANS[seed % SPANS.length]! })
+  const packsBefore = crossings().spanEntries!
   try {
     outcome.counts = await runIn(world, seed, options)
+    if (world !== 'stores') outcome.counts.packs = crossings().spanEntries! - packsBefore
   } catch (error) {
     outcome.error = error instanceof Error ? (error.stack ?? error.message) : String(error)
   }

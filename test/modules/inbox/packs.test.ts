@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { seededRandom } from '../../../src/base/time/clock.ts'
 import type { InboxId } from '../../../src/domain/ids.ts'
 import type { ExportPosition, ExportResult } from '../../../src/inbox/backup/store/types.ts'
@@ -21,6 +21,7 @@ import type { Write } from '../../../src/kv/engine/engine.ts'
 import { copiedRows } from '../../../src/kv/engine/scan.ts'
 import { engineReader } from '../../../src/kv/range/boundary.ts'
 import { dryRun } from '../../../src/kv/range/reconcile.ts'
+import { useThresholds } from '../../simulation/reference/thresholds.ts'
 import { LIMITS, message, TENANT, World } from './harness.ts'
 import { Lone } from './lone.ts'
 
@@ -94,7 +95,13 @@ function insert(to: Uint8Array, incarnation: number, payload: string, qos: 1 | 2
 const incarnationOf = (response: unknown) => (response as { incarnation: number }).incarnation
 
 describe.each(['session', 'group', 'ordered group'])('the queue of a %s', (kind) => {
-  test.each([1, 2, 3])('behaves the same with packs as without: seed %i', (seed) => {
+  test.each([
+    [1, 16],
+    [2, 16],
+    [3, 16],
+    [4, 3],
+  ])('behaves the same with packs as without: seed %i, spans of %i', (seed, spanEntries) => {
+    onTestFinished(useThresholds({ spanEntries }))
     const random = seededRandom(seed)
     const below = (end: number) => Math.floor(random.float() * end)
     const twins = new Twins()

@@ -49,7 +49,7 @@ test('the exported constants have the default values', () => {
 
 test.each([
   [0, 0, []],
-  [0.99, 0.95, []],
+  [0.99, 0.95, ['spanEntries']],
   [0.99, 0.5, NAMES.filter((name) => !isDrawnRarely(name))],
   [0.99, 0.1, NAMES],
 ])('a first draw of %d, and further ones of %d, lower the expected thresholds', (first, further, lowered) => {

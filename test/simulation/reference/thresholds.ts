@@ -53,6 +53,7 @@ export const SMALL_VALUES: Readonly<Record<ThresholdName, readonly number[]>> = 
   retainQueryCostMax: [3, 14],
   queuedRetainedMessagesMax: [1, 2],
   queuedRetainedBytesMax: [64, 700],
+  spanEntries: [2, 3],
   feedPageEntries: [1, 3],
   feedPageBytes: [64, 700],
   feedPushedEntries: [2, 4],
@@ -131,10 +132,13 @@ export const isDrawnRarely = (name: ThresholdName): boolean => LIMITS[name]?.inc
  * @param random returns a number from 0 up to but excluding 1
  */
 export function drawThresholds(random: () => number): Record<string, number> {
-  const share = LOWERED_SHARES[Math.floor(random() * LOWERED_SHARES.length)]!
+  const level = Math.floor(random() * LOWERED_SHARES.length)
+  const share = LOWERED_SHARES[level]!
   const draw = (name: ThresholdName): number => {
-    if (random() >= share * (isDrawnRarely(name) ? LIMIT_WEIGHT : 1)) return THRESHOLD_DEFAULTS[name]
     const values = SMALL_VALUES[name]
+    // A program hardly ever fills a span of the default size, so every draw with a share lowers it.
+    if (name === 'spanEntries') return share === 0 ? THRESHOLD_DEFAULTS[name] : values[level % values.length]!
+    if (random() >= share * (isDrawnRarely(name) ? LIMIT_WEIGHT : 1)) return THRESHOLD_DEFAULTS[name]
     return values[Math.floor(random() * values.length)]!
   }
   return Object.fromEntries(NAMES.map((name) => [name, draw(name)]))

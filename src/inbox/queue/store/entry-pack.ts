@@ -10,18 +10,17 @@
 
 import { Buffer } from 'node:buffer'
 import { asBuffer } from '../../../base/bytes/binary.ts'
+import { thresholds } from '../../../domain/thresholds.ts'
 import type { Span } from '../../../kv/engine/engine.ts'
 import { type Row, rowsOf } from '../../../kv/engine/scan.ts'
 import type { Reader } from '../../../kv/range/coprocessor.ts'
 import { after, sequenceKey, sequenceOf } from '../../store/schema.ts'
 import { damaged } from '../../store/wire.ts'
 
-export const SPAN_ENTRIES = 16
 /** A larger entry costs more for its bytes than for its row. This bounds a pack to 32 KiB. */
 export const PACKED_BYTES_MAX = 2_048
 
 const MARK = 0x83
-const HEADER_BYTES = 1 + 2 * SPAN_ENTRIES
 
 export interface StoredEntry {
   sequence: number
@@ -30,7 +29,7 @@ export interface StoredEntry {
 
 /** Returns the last sequence number of the span that contains `sequence`. */
 export function spanEnd(sequence: number): number {
-  return Math.ceil(sequence / SPAN_ENTRIES) * SPAN_ENTRIES
+  return Math.ceil(sequence / thresholds.spanEntries) * thresholds.spanEntries
 }
 
 export function isPack(value: Uint8Array): boolean {
@@ -38,11 +37,12 @@ export function isPack(value: Uint8Array): boolean {
 }
 
 export function encodePack(entries: readonly Uint8Array[]): Buffer {
-  let bytes = HEADER_BYTES
+  const headerBytes = 1 + 2 * entries.length
+  let bytes = headerBytes
   for (const entry of entries) bytes += entry.length
   const pack = Buffer.allocUnsafe(bytes)
   pack[0] = MARK
-  for (let i = 0, at = HEADER_BYTES; i < SPAN_ENTRIES; i++) {
+  for (let i = 0, at = headerBytes; i < entries.length; i++) {
     const entry = entries[i]!
     pack.writeUInt16BE(entry.length, 1 + 2 * i)
     pack.set(entry, at)
@@ -55,11 +55,12 @@ export function encodePack(entries: readonly Uint8Array[]): Buffer {
 export function decodePack(value: Uint8Array): Uint8Array[] {
   const pack = asBuffer(value)
   const entries: Uint8Array[] = []
-  let at = HEADER_BYTES
-  for (let i = 0; i < SPAN_ENTRIES && at < pack.length; i++) {
+  const { spanEntries } = thresholds
+  let at = 1 + 2 * spanEntries
+  for (let i = 0; i < spanEntries && at < pack.length; i++) {
     entries.push(pack.subarray(at, (at += pack.readUInt16BE(1 + 2 * i))))
   }
-  if (entries.length < SPAN_ENTRIES || at !== pack.length) throw damaged('a pack of queue entries has the wrong length')
+  if (entries.length < spanEntries || at !== pack.length) throw damaged('a pack of queue entries has the wrong length')
   return entries
 }
 
@@ -72,8 +73,9 @@ export function entriesIn(
 ): readonly StoredEntry[] {
   if (!isPack(value)) return row >= first && row <= last ? [{ sequence: row, value }] : []
   if (row !== spanEnd(row)) throw damaged('a pack of queue entries has the wrong key')
-  const entries = decodePack(value).map((entry, i) => ({ sequence: row - SPAN_ENTRIES + 1 + i, value: entry }))
-  return first <= entries[0]!.sequence && row <= last
+  const start = row - thresholds.spanEntries + 1
+  const entries = decodePack(value).map((entry, i) => ({ sequence: start + i, value: entry }))
+  return first <= start && row <= last
     ? entries
     : entries.filter(({ sequence }) => sequence >= first && sequence <= last)
 }
@@ -85,7 +87,8 @@ export function entriesAt({ key, value }: Row, first?: number, last?: number): r
 
 /** Returns the keys of the rows that may hold the entries [first, last] under `prefix`. */
 export function rowBounds(prefix: Uint8Array, first: number, last = Number.POSITIVE_INFINITY): Span {
-  const end = last < Number.MAX_SAFE_INTEGER - SPAN_ENTRIES ? sequenceKey(prefix, spanEnd(last) + 1) : after(prefix)
+  const end =
+    last < Number.MAX_SAFE_INTEGER - thresholds.spanEntries ? sequenceKey(prefix, spanEnd(last) + 1) : after(prefix)
   return { start: sequenceKey(prefix, first), end }
 }
 

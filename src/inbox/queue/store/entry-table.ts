@@ -7,17 +7,9 @@
  * Hot path (benchmarks: `queues`, `persistent-online`).
  */
 
+import { crossed, thresholds } from '../../../domain/thresholds.ts'
 import type { SequenceTable } from '../../store/sequence-table.ts'
-import {
-  decodePack,
-  encodePack,
-  entriesIn,
-  isPack,
-  PACKED_BYTES_MAX,
-  SPAN_ENTRIES,
-  type StoredEntry,
-  spanEnd,
-} from './entry-pack.ts'
+import { decodePack, encodePack, entriesIn, isPack, PACKED_BYTES_MAX, type StoredEntry, spanEnd } from './entry-pack.ts'
 
 /** Maximum rows in one search for packs. Each may be a large entry instead. */
 const SEARCHED_SPANS_MAX = 32
@@ -77,7 +69,8 @@ export class EntryTable {
     const run = (this.#run ??= { first: sequence, entries: [], isShortLived })
     run.entries.push(value)
     run.isShortLived &&= isShortLived
-    if (run.entries.length < SPAN_ENTRIES) return
+    if (run.entries.length < thresholds.spanEntries) return
+    crossed('spanEntries')
     this.#run = null
     this.#add(sequence, encodePack(run.entries), run.isShortLived)
     this.#packs ??= new Map()
@@ -95,8 +88,8 @@ export class EntryTable {
   /** Deletes the entries [first, last]. It searches for their packs in batches, which also bypass the read cache. */
   deleteBetween(first: number, last: number): void {
     for (let sequence = first, loadedTo = 0; sequence <= last; sequence++) {
-      if (sequence > loadedTo && last - sequence > SPAN_ENTRIES) {
-        loadedTo = spanEnd(Math.min(last, sequence + (SEARCHED_SPANS_MAX - 1) * SPAN_ENTRIES))
+      if (sequence > loadedTo && last - sequence > thresholds.spanEntries) {
+        loadedTo = spanEnd(Math.min(last, sequence + (SEARCHED_SPANS_MAX - 1) * thresholds.spanEntries))
         this.#findPacks(sequence, loadedTo)
       }
       this.delete(sequence)
@@ -138,7 +131,7 @@ export class EntryTable {
       this.#packs.set(end, null)
       const last = pack.entries.pop()
       // The consumer has reached the pack, so it will soon acknowledge the rest.
-      for (const [i, entry] of pack.entries.entries()) if (entry) this.#add(end - SPAN_ENTRIES + 1 + i, entry, true)
+      for (const [i, entry] of pack.entries.entries()) if (entry) this.#add(end - pack.entries.length + i, entry, true)
       if (last === undefined) this.#rows.delete(end)
       else this.#rows.put(end, last)
     }
@@ -176,7 +169,7 @@ export class EntryTable {
   /** Examines the spans that end in [first, last] with one storage read. */
   #findPacks(first: number, last: number): void {
     const ends: number[] = []
-    for (let end = spanEnd(first); end <= Math.min(last, this.#tail); end += SPAN_ENTRIES) {
+    for (let end = spanEnd(first); end <= Math.min(last, this.#tail); end += thresholds.spanEntries) {
       if (!this.#packs?.has(end)) ends.push(end)
     }
     for (const [i, value] of this.#rows.getMany(ends).entries()) this.#examine(ends[i]!, value)
@@ -192,5 +185,5 @@ export class EntryTable {
 }
 
 function placeOf(sequence: number): number {
-  return (sequence - 1) % SPAN_ENTRIES
+  return (sequence - 1) % thresholds.spanEntries
 }
