@@ -8,7 +8,7 @@ rule_files:
 
 scrape_configs:
   - job_name: flockmq
-    # A token from `api.tokens` with the API role `read`. Remove this block if the nodes have no tokens.
+    # A token with the API role `read`. Remove this block if the nodes have no tokens.
     authorization:
       credentials_file: flockmq-token
     # If the nodes have `api.tls`:

@@ -175,7 +175,9 @@ function checkApi({ api }: Config): string[] {
   }
   problems.push(...checkOidcOptions(api.oidc))
   if (api.oidc.issuer !== null && api.token === null && Object.keys(api.tokens).length === 0) {
-    problems.push('api.token: is required with api.oidc, to keep others out and to get in while the provider is down')
+    problems.push(
+      'api.token: is required with api.oidc, to keep others out and to get in while the provider is down; generate one with `openssl rand -hex 24`',
+    )
   }
   if ((api.tls.cert === null) !== (api.tls.key === null)) {
     problems.push('api.tls: set both cert and key (PEM files), or neither')

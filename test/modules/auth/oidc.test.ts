@@ -348,5 +348,5 @@ test.each<[Record<string, string | null>, string]>([
 })
 
 test('refuses a configuration that would leave the API open', () => {
-  expect(() => optionsOf({}, [])).toThrow('api.token: is required with api.oidc')
+  expect(() => optionsOf({}, [])).toThrow(/api\.token: is required with api\.oidc.*; generate one with `openssl/)
 })
