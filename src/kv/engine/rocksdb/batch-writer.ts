@@ -19,6 +19,7 @@ import type { BatchWriter } from '../disk/storage-worker.ts'
 import { FAMILIES } from '../engine.ts'
 import { corruptionOf } from './corruption.ts'
 import { withIterator } from './database.ts'
+import { DeletedRuns } from './deleted-runs.ts'
 import { GroupPuts } from './group-puts.ts'
 import { PENDING_KEY, STATE_VERSION } from './layout.ts'
 
@@ -29,6 +30,7 @@ import { PENDING_KEY, STATE_VERSION } from './layout.ts'
 const POINT_DELETES_MAX = 1_000
 /** The limit in a bulk family. Finding a key there reads and decompresses its large value, while all writes wait. */
 const BULK_POINT_DELETES_MAX = 16
+const INBOX = FAMILIES.indexOf('inbox')
 
 /**
  * Writes groups of batches to RocksDB, with one atomic write and one fdatasync per group.
@@ -46,6 +48,7 @@ export class RocksBatchWriter implements BatchWriter {
   readonly #families: readonly { column: Column }[]
   readonly #internal: { column: Column }
   readonly #state: Int32Array
+  readonly #drains: DeletedRuns
   /**
    * One native RocksDB write batch is reused for every write, because allocating a new one each time doubled memory
    * use.
@@ -64,6 +67,7 @@ export class RocksBatchWriter implements BatchWriter {
     this.#internal = { column: columns.internal }
     this.#families = columns.families.map((column) => ({ column }))
     this.#state = state
+    this.#drains = new DeletedRuns(database, columns.families[INBOX]!)
   }
 
   /**
@@ -85,6 +89,7 @@ export class RocksBatchWriter implements BatchWriter {
       at = end
     }
     if (unwritten < group.length) this.#write(number - 1, sync)
+    this.#drains.cover()
   }
 
   /** Completes a multi-step write batch that a crash interrupted. */
@@ -156,8 +161,10 @@ export class RocksBatchWriter implements BatchWriter {
       const { type, family, key, value } = readWrite(group, view, at)
       const column = this.#columnOf(family)
       if (type === PUT) binding.batch_put(this.#batch, key, value, column)
-      else if (type === DELETE) binding.batch_del(this.#batch, key, column)
-      else {
+      else if (type === DELETE) {
+        binding.batch_del(this.#batch, key, column)
+        if (family === INBOX) this.#drains.onDelete(key)
+      } else {
         for (const covered of ranges[range++]!) binding.batch_del(this.#batch, covered, column)
         for (const put of puts.before({ type, family, key, value })) binding.batch_del(this.#batch, put, column)
       }

@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib'
 import { murmurStep } from '../../../base/bytes/hash.ts'
-import { compareBytes, keyAfter, laterStart } from '../../engine/bytes.ts'
+import { compareBytes, equalKeys, keyAfter, laterStart } from '../../engine/bytes.ts'
 import type { Cursor } from '../../engine/engine.ts'
 import { hashBytes } from '../../range/checksum.ts'
 import type { Digest, KeySpan, Segment } from './contract.ts'
@@ -43,6 +43,8 @@ export function hashSegment(
         bytes += key.length + value.length
         if (++records >= recordsMax || bytes >= bytesMax || (records % CLOCK_RECORDS === 0 && isLate()))
           return { records, hash: hash >>> 0, bytes, next: keyAfter(key) }
+        // A step beyond the span could cross a drained queue, which the seek to the next span avoids.
+        if (end?.length === key.length + 1 && equalKeys(end, keyAfter(key))) break
       }
     }
     return { records, hash: hash >>> 0, bytes, next: null }

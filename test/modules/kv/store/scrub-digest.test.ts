@@ -1,5 +1,5 @@
 import * as fc from 'fast-check'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { FIRST_KEY } from '../../../../src/kv/engine/bytes.ts'
 import { MemoryEngine } from '../../../../src/kv/engine/memory/engine.ts'
 import { engineReader } from '../../../../src/kv/range/boundary.ts'
@@ -57,4 +57,17 @@ test('a missing or extra key that changes what a query reads also changes the di
     expect(digestOf(bad, recording.spans())).not.toEqual(digestOf(good, recording.spans()))
   })
   await fc.assert(property, { numRuns: 300 })
+})
+
+test('no record is visited between two spans, where a drained queue may lie', () => {
+  const cursor = readerOf([1, 2, 3, 4]).cursor()
+  const next = vi.spyOn(cursor, 'next')
+  const spans = [
+    { start: Uint8Array.of(1), end: Uint8Array.of(1, 0) },
+    { start: Uint8Array.of(4), end: Uint8Array.of(4, 0) },
+  ]
+  expect(hashSegment(cursor, { spans, recordsMax: 100, bytesMax: 1e6 }, 0)).toEqual(
+    digestOf(readerOf([1, 4]), [{ start: FIRST_KEY }]),
+  )
+  expect(next).toHaveBeenCalledOnce()
 })
