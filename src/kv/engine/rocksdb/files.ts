@@ -11,7 +11,7 @@ export interface DatabaseFiles {
   /** The size of the write-ahead log. */
   logBytes: number
   /**
-   * The free space that the largest possible compaction needs. A universal compaction copies a whole family before it
+   * The free space that the compactions of one family may need. A universal compaction copies a whole family before it
    * deletes anything, and a leveled one a part. What running compactions have already written is subtracted.
    */
   compactionBytes: number

@@ -41,6 +41,7 @@ export type ColumnName = Family | typeof INTERNAL_FAMILY
 const MEBIBYTE = 1024 * 1024
 const MEMTABLE_BYTES = 52 * MEBIBYTE
 const BLOCK_BYTES = 8 * 1024
+const THREADS = 7
 /**
  * The maximum number of RocksDB memtables per column family, including full ones that await a flush. The Node.js
  * binding does not allow changing it.
@@ -58,7 +59,9 @@ const MEMTABLES_PER_BUDGET = 4
 const BULK_MEMTABLE_BYTES = 64 * MEBIBYTE
 /** RocksDB limits one leveled compaction to 25 files. That also covers a full level 0 with the level below it. */
 const BULK_COMPACTION_BYTES_MAX = 25 * BULK_MEMTABLE_BYTES
-/** On a smaller disk, that headroom and the longer write-ahead log would take as much as a copy of all queues. */
+/** A compaction of any other level takes one file, and the files below it, in a level that is ten times as large. */
+const BULK_COMPACTION_BYTES_USUAL = 11 * BULK_MEMTABLE_BYTES
+/** On a smaller disk, the headroom for these and the longer write-ahead log would take as much as a copy of all queues. */
 const BULK_QUEUES_FROM_DISK_BYTES = 8 * 1024 * MEBIBYTE
 /** Every node with persistent sessions fills the memtables of `inbox`, so large ones need a process with this much memory. */
 const BULK_QUEUES_FROM_BYTES = 2 * 1024 * MEBIBYTE
@@ -152,11 +155,13 @@ export function needsBulkQueues(options: TuningOptions, space: { inboxBytes: num
 
 /**
  * Returns the most free space that must be kept for a family's compactions, however large it grows. The small leveled
- * families and the streams compact within the reserve.
+ * families and the streams compact within the reserve. When bulk queues fall behind, every thread but the one that
+ * flushes compacts them, and no compaction deletes a file before it ends.
  */
 export function headroomBytesMax(options: TuningOptions, name: string): number {
   if (isUniversal(options, name)) return Number.POSITIVE_INFINITY
-  return name === 'inbox' ? BULK_COMPACTION_BYTES_MAX : 0
+  const compactions = (options.threads ?? THREADS) - 1
+  return name === 'inbox' ? BULK_COMPACTION_BYTES_MAX + (compactions - 1) * BULK_COMPACTION_BYTES_USUAL : 0
 }
 
 /**
@@ -168,7 +173,7 @@ export function headroomBytesMax(options: TuningOptions, name: string): number {
  * @param stored the size of each family's files
  */
 export function openOptions(options: TuningOptions, stored: Record<string, { bytes: number }> = {}): OpenOptions {
-  const { memtableBytes = MEMTABLE_BYTES, cacheBytes = 64 * MEBIBYTE, threads = 7 } = options
+  const { memtableBytes = MEMTABLE_BYTES, cacheBytes = 64 * MEBIBYTE, threads = THREADS } = options
   assert(memtableBytes >= 4 * MEBIBYTE && memtableBytes <= 1024 * MEBIBYTE, 'memtableBytes must be from 4 MiB to 1 GiB')
   const columns: Record<string, ColumnOptions> = {}
   for (const name of COLUMN_NAMES) {

@@ -6,7 +6,12 @@ import { join } from 'node:path'
 import { describe, test } from 'vitest'
 import type { Family, Write } from '../../../../src/kv/engine/engine.ts'
 import { RocksEngine } from '../../../../src/kv/engine/rocksdb/engine.ts'
-import { reclaimBytesMin, type TuningOptions } from '../../../../src/kv/engine/rocksdb/tuning.ts'
+import {
+  headroomBytesMax,
+  openOptions,
+  reclaimBytesMin,
+  type TuningOptions,
+} from '../../../../src/kv/engine/rocksdb/tuning.ts'
 import { rowsOf, ScanTimeout } from '../../../../src/kv/engine/scan.ts'
 import { until } from '../../../support/wait.ts'
 import { MEMORY, SMALL } from './disk-engine.ts'
@@ -253,11 +258,17 @@ describe('bulk queues', () => {
     const large = tables().filter(
       (name) => (statSync(join(database.path, 'rocksdb', name), { throwIfNoEntry: false })?.size ?? 0) > 32 * MIB,
     )
-    await database.write('inbox', small.slice(1, -1).map(remove), 5_000)
+    // No range tombstone covers deletions in this order.
+    await database.write('inbox', small.slice(1, -1).reverse().map(remove), 5_000)
     const scan = (msMax: number) => [...rowsOf(database.engine.cursor('inbox', { end: key(200_000) }, { msMax }))]
     expect(() => scan(1)).toThrow(ScanTimeout)
     expect(await until(() => scan(10))).toHaveLength(2)
     expect(tables().filter((name) => large.includes(name)).length).toBeGreaterThanOrEqual(2)
+  })
+
+  test('have headroom for every compaction that can run at once', ({ expect }) => {
+    expect([2, 3].map((threads) => headroomBytesMax({ ...BULK, threads }, 'inbox') / MIB)).toEqual([1_600, 2_304])
+    expect([openOptions(BULK).parallelism, headroomBytesMax(BULK, 'inbox') / MIB]).toEqual([7, 5_120])
   })
 
   test('need a bounded headroom, and return deleted data although a copy would not fit', { tags: 'long' }, async ({
@@ -266,7 +277,7 @@ describe('bulk queues', () => {
     skip,
   }) => {
     const disk = smallDisk(4_096) ?? skip('This user may not mount a tmpfs')
-    const database = await new Database(disk).open(BULK)
+    const database = await new Database(disk).open({ ...BULK, threads: 2 })
     onTestFinished(() => database.remove())
     const { engine } = database
     const value = randomBytes(MIB / 16)
