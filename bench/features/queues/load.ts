@@ -40,10 +40,17 @@ export class QueueLoad {
     return this.#gateways.reduce((sum, gateway) => sum + gateway.acknowledged, 0)
   }
 
-  /** Creates the persistent sessions, leaves them offline, and connects the gateways. */
+  /** Creates the sessions, and connects the gateways. */
   async prepare(): Promise<void> {
+    await this.createSessions()
+    await openAll(this.#gateways)
+  }
+
+  /** Creates the persistent sessions of every `step`-th queue, and leaves them offline. */
+  async createSessions(step = 1): Promise<void> {
     const { members, ordered, run } = this.#options
-    await forEachBounded(this.#queues, async (queue) => {
+    const queues = this.#queues.filter((queue) => queue % step === 0)
+    await forEachBounded(queues, async (queue) => {
       const group = members === 0 ? '' : `${ordered ? '$oshare' : '$share'}/${run}/`
       for (const options of this.#backEnds(queue)) {
         const link = new Link(options)
@@ -52,7 +59,6 @@ export class QueueLoad {
         await link.close(disconnectPacket)
       }
     })
-    await openAll(this.#gateways)
   }
 
   /** Resolves when the broker has acknowledged every message. */
@@ -81,11 +87,11 @@ export class QueueLoad {
     return closeAll(this.#gateways, disconnectPacket)
   }
 
-  /** Resumes the sessions. Rejects unless each gets its messages once and in order. */
-  async drain(): Promise<void> {
+  /** Resumes the sessions. Rejects unless each gets its share of the first `messages`, once and in order. */
+  async drain(messages = this.#options.messages): Promise<void> {
     const { tally } = this
     const drainQueue = async (queue: number) => {
-      const check = new QueueCheck(this.#options, queue, tally)
+      const check = new QueueCheck({ ...this.#options, messages }, queue, tally)
       const links = this.#backEnds(queue).map((options, member) => new BackEnd(options, check, member))
       await openAll(links)
       await check.complete
@@ -104,7 +110,7 @@ export class QueueLoad {
       ),
     ])
     const { arrivals, duplicated, outOfOrder, foreign } = tally
-    const lost = this.#options.messages - (arrivals - duplicated - foreign)
+    const lost = messages - (arrivals - duplicated - foreign)
     if (lost + duplicated + outOfOrder + foreign === 0) return
     throw new Error(
       `The drain is wrong: ${lost} lost, ${duplicated} duplicated, ${outOfOrder} out of order, ${foreign} never sent`,

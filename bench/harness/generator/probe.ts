@@ -15,7 +15,8 @@ const PAYLOAD_BYTES = 64
 const PERSISTENT_INTERVAL_MS = 20
 /** Latencies since the parent's last request, grouped by the second in which the message was sent. */
 let seconds: number[][] = []
-let requestedAt = clockMicros()
+/** The messages' stamps wrap around, so they cannot tell the second of a long measurement. */
+let requestedMs = performance.now()
 let sent = 0
 let received = 0
 
@@ -34,9 +35,9 @@ class Subscriber extends Link {
   override onPublish(_head: number, packetId: number, _payload: number, end: number): void {
     const number = this.view.getUint32(end - 8, true)
     if (number !== ++received) throw new Error(`The probe expected message ${received}, but received ${number}`)
-    const sentAt = this.view.getUint32(end - 4, true)
-    const micros = (seconds[Math.floor(Math.max(0, (sentAt - requestedAt) | 0) / 1e6)] ??= [])
-    micros.push((this.now - sentAt) | 0)
+    const micros = (this.now - this.view.getUint32(end - 4, true)) | 0
+    const second = Math.floor(Math.max(0, performance.now() - requestedMs - micros / 1_000) / 1_000)
+    ;(seconds[second] ??= []).push(micros)
     if (packetId === 0) return
     this.appendAck(PUBACK, packetId)
     this.flush()
@@ -63,7 +64,7 @@ process.once('message', async ({ host, port, tls = false, isPersistent }: Target
     if (!hasArrived) throw new Error(`The probe received nothing for ${SILENCE_MS_MAX / 1000} s`)
     process.send!(Array.from(seconds, (micros) => micros ?? []))
     seconds = []
-    requestedAt = clockMicros()
+    requestedMs = performance.now()
   })
   process.send!([])
 })

@@ -19,13 +19,19 @@ test('a phase is missed if it fails, or if its time per message or its memory gr
   ])
 })
 
-test.for(['--queues 50', '--members 2'])('every phase completes with %s', { tags: 'long' }, async (shape) => {
+const MERGE = ['backup', 'restore', 'drain']
+
+test.for([
+  ['--queues 50', PHASES],
+  ['--members 2', PHASES],
+  ['--members 1', MERGE],
+] as const)('every phase completes with %s', { tags: 'long' }, async ([shape, phases]) => {
   await builtMain()
-  const options = `--messages 5000 --no-tenth --down 1 --rest 1 ${shape}`.split(' ')
+  const options = `--messages 5000 --no-tenth --down 1 --rest 1 ${shape} --phases ${phases.join(' ')}`.split(' ')
   // The exit code also depends on latencies, which a test must not judge.
   const { stdout, stderr } = spawnSync(process.execPath, ['bench/main.ts', 'large-queues', ...options], {
     encoding: 'utf8',
     timeout: 540_000,
   })
-  for (const phase of ['fill', ...PHASES]) expect(stdout, stderr).toMatch(new RegExp(`^${phase} +[\\d.]+ s +met$`, 'm'))
+  for (const phase of ['fill', ...phases]) expect(stdout, stderr).toMatch(new RegExp(`^${phase} +[\\d.]+ s +met$`, 'm'))
 })

@@ -3,8 +3,9 @@ import { type Command, Option } from 'commander'
 import { STAMP_BYTES } from '../../../../src/loadgen/codec.ts'
 import { integerFrom, positive } from '../../../harness/arguments.ts'
 import { table } from '../../../harness/report.ts'
+import { checkDisk } from './disk.ts'
 import type { PhaseResult } from './meter.ts'
-import { FREE_AFTER_DRAIN, PHASES, type Phase, Trial, type TrialOptions } from './trial.ts'
+import { BEFORE_RESTORE, PHASES, Trial, type TrialOptions } from './trial.ts'
 import { verdicts } from './verdicts.ts'
 
 const SHAPES = {
@@ -12,11 +13,11 @@ const SHAPES = {
   many: { messages: 10_000_000, queues: 100_000, payload: 1_000 },
 }
 /** These phases mostly wait, so they have no rate to compare. */
-const UNCOMPARED: readonly Phase[] = ['restart', 'rest', 'delete']
+const UNCOMPARED: readonly string[] = ['restart', 'rest', 'delete', BEFORE_RESTORE]
 
 type Shape = (typeof SHAPES)['one']
 
-interface Given extends Partial<Shape>, Omit<TrialOptions, keyof Shape> {
+interface Given extends Partial<Shape>, Omit<TrialOptions, keyof Shape | 'awaitsSpace'> {
   shape: keyof typeof SHAPES
   /** False with `--no-tenth`. */
   tenth: boolean
@@ -29,7 +30,7 @@ export function largeQueuesCommand(program: Command): void {
   const shapes = 'one: 50 million messages of 64 bytes in one queue; many: 10 GB in 100,000 queues'
   program
     .command('large-queues')
-    .description('copy, restart, back up, drain, restore and delete a very large backlog on three nodes')
+    .description('copy, restart, back up, delete, restore and drain a very large backlog on three nodes')
     .addOption(new Option('--shape <name>', shapes).choices(Object.keys(SHAPES)).default('one'))
     .option('--messages <n>', "messages in all queues together (default: the shape's)", positive)
     .option('--queues <n>', "queues (default: the shape's)", positive)
@@ -46,19 +47,20 @@ export function largeQueuesCommand(program: Command): void {
 }
 
 async function run(given: Given): Promise<void> {
-  const options: TrialOptions = { ...SHAPES[given.shape], ...given }
+  const options: TrialOptions = { ...SHAPES[given.shape], ...given, awaitsSpace: true }
   const { phases, messages, queues } = options
-  if (phases.some((phase) => phase.startsWith('restore')) && !phases.includes('backup'))
-    throw new Error('A restore needs the phase backup')
-  if (phases.includes('reread') && !phases.includes('restore-empty'))
-    throw new Error('The phase reread needs the phase restore-empty')
-  if (phases.includes('delete') && phases.includes('drain') && !phases.includes('restore-existing'))
-    throw new Error('After the phase drain, the phase delete needs the phase restore-existing')
+  if (phases.includes('restore') && !phases.includes('backup'))
+    throw new Error('The phase restore needs the phase backup')
+  if (phases.includes('delete') && phases.includes('drain') && !phases.includes('restore'))
+    throw new Error('After the phase delete, the phase drain needs the phase restore')
+  checkDisk(options)
   let tenth: PhaseResult[] = []
   if (given.tenth) {
     const size = { messages: Math.ceil(messages / 10), queues: Math.ceil(queues / 10) }
-    tenth = await Trial.run({ ...options, ...size, phases: phases.filter((each) => !UNCOMPARED.includes(each)) }, print)
-    tenth = tenth.filter(({ name, failure }) => name !== FREE_AFTER_DRAIN || failure !== null)
+    // The restore must meet the same queues at both sizes.
+    const needed = phases.filter((each) => each === 'delete' || !UNCOMPARED.includes(each))
+    tenth = await Trial.run({ ...options, ...size, phases: needed, awaitsSpace: false }, print)
+    tenth = tenth.filter(({ name, failure }) => !UNCOMPARED.includes(name) || failure !== null)
   }
   const all = verdicts(await Trial.run(options, print), tenth)
   const rows = all.map(({ requirement, result, isMet }) => [requirement, result, isMet ? 'met' : 'MISSED'])

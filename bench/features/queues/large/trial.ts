@@ -1,5 +1,5 @@
 /** The phases of `large-queues` at one size. */
-import { statSync } from 'node:fs'
+import { rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { Latency } from '../../../../src/loadgen/spec.ts'
@@ -14,20 +14,13 @@ import { until } from '../../../harness/until.ts'
 import { QueueLoad } from '../load.ts'
 import { describePhase, measurePhase, type PhaseResult, type Verdict } from './meter.ts'
 
-/** The phases after the fill. In this order, the disk holds at most three replicas of the data and the backup. */
-export const PHASES = [
-  'copy',
-  'restart',
-  'rest',
-  'backup',
-  'drain',
-  'restore-existing',
-  'delete',
-  'restore-empty',
-  'reread',
-] as const
+/**
+ * The phases after the fill. In this order, the disk holds at most three replicas of the data and the backup, and one
+ * drain checks the messages that have passed through all other phases.
+ */
+export const PHASES = ['copy', 'restart', 'rest', 'backup', 'delete', 'restore', 'drain'] as const
 export type Phase = (typeof PHASES)[number]
-export const FREE_AFTER_DRAIN = 'free the space of the drain'
+export const BEFORE_RESTORE = 'publish newer messages'
 
 export interface TrialOptions {
   messages: number
@@ -39,20 +32,27 @@ export interface TrialOptions {
   down: number
   /** The seconds for which no range may change. */
   rest: number
+  /** Whether `delete` waits until the space is free. */
+  awaitsSpace: boolean
   set: string[]
   nodeOption: string[]
   checkout?: string
 }
 
-const NODES = 3
+export const NODES = 3
 const CLIENTS = { run: 'large', gateways: 20, inFlight: 100, draining: 64, version: 4, window: 0 } as const
 /** While a node is copied or restarted, the gateways continue at this share of the fill's rate. */
 const LIVE_SHARE = 0.1
 const LIVE_TICK_MS = 20
 const POLL_MS = 500
-const READY_MS_MAX = 5 * 60_000
-const CATCH_UP_MS_MAX = 30 * 60_000
-const REST_MS_MAX = 10 * 60_000
+/** No requirement limits these waits, so they only end a trial that hangs. */
+const CATCH_UP_MS_MAX = 45 * 60_000
+const REST_MS_MAX = 20 * 60_000
+const COUNT_MS_MAX = 5 * 60_000
+/** Publishers count as stopped by a longer wait for a PUBACK. It includes the election after a node is killed. */
+const PUBACK_MS_MAX = 5_000
+/** The messages that the queues get between the backup and the restore, as a share of the backup's. */
+const NEWER_SHARE = 0.01
 /** A replica counts as caught up if it lacks at most this many log entries. */
 const LAG_MAX = 50
 const FIRST_MESSAGE_MS_MAX = 2_000
@@ -69,9 +69,10 @@ export class Trial {
   readonly #shownLogs = new Set<string>()
   #cluster!: LocalCluster
   #load!: QueueLoad
-  /** The messages that have been published, including those after the fill. */
+  /** The messages that the queues must hold, including those after the fill. */
   #messages: number
   #livePerSecond = 0
+  #isBackupMissing = false
 
   private constructor(options: TrialOptions, print: (text: string) => void) {
     this.#options = options
@@ -79,7 +80,7 @@ export class Trial {
     this.#messages = options.messages
   }
 
-  /** Prints each phase's result when it ends. Only a failed fill ends the trial early. */
+  /** Prints each phase's result when it ends. A failed fill ends the trial, and a failed backup leaves the queues to the drain. */
   static async run(options: TrialOptions, print: (text: string) => void): Promise<PhaseResult[]> {
     const { messages, payload, queues, phases } = options
     print(`${count(messages)} messages of ${payload} bytes in ${count(queues)} ${queues === 1 ? 'queue' : 'queues'}`)
@@ -104,7 +105,7 @@ export class Trial {
       set,
       nodeOptions: nodeOption,
       checkout,
-      msMax: READY_MS_MAX,
+      msMax: CATCH_UP_MS_MAX,
     })
     const addresses = this.#cluster.nodes.slice(0, -1).map(({ target: { host, port } }) => ({ host, port }))
     this.#load = new QueueLoad(addresses, { ...this.#options, ...CLIENTS, messages: this.#messages })
@@ -116,7 +117,6 @@ export class Trial {
   }
 
   async #run(phase: Phase): Promise<unknown> {
-    const arrivals = () => this.#load.tally.arrivals
     switch (phase) {
       case 'copy':
         return await this.#besideGateways(phase, () => this.#replaceNode())
@@ -125,21 +125,16 @@ export class Trial {
       case 'rest':
         return await this.#besideGateways(phase, (result) => this.#untilBalancersRest(result))
       case 'backup':
-        return await this.#measure(phase, (result) => this.#backUp(result))
-      case 'drain':
-        return await this.#drainBesideBystander(arrivals)
-      case 'restore-existing':
-        // The drained messages and the restored ones together might not fit on the disk.
-        if (this.#options.phases.includes('drain')) await this.#free(FREE_AFTER_DRAIN, async () => {})
-        return await this.#measure(phase, (result) => this.#restore(result, ['--on-conflict', 'replace']))
+        this.#isBackupMissing = (await this.#measure(phase, (result) => this.#backUp(result))).failure !== null
+        return
       case 'delete':
-        return await this.#free(phase, () => this.#load.deleteSessions())
-      case 'restore-empty':
-        await this.#stop()
-        await this.#start()
-        return await this.#measure(phase, (result) => this.#restore(result, []))
-      case 'reread':
-        return await this.#measure(phase, (result) => this.#drain(result), arrivals)
+        return this.#isBackupMissing || (await this.#measure(phase, (result) => this.#delete(result)))
+      case 'restore':
+        if (this.#isBackupMissing) return
+        await this.#measure(BEFORE_RESTORE, (result) => this.#publishNewer(result))
+        return await this.#measure(phase, (result) => this.#restore(result))
+      case 'drain':
+        return await this.#drainBesideBystander()
     }
   }
 
@@ -191,9 +186,12 @@ export class Trial {
       clearInterval(ticker)
       await load.untilAcknowledged()
       const published = `${count(this.#messages - before.messages)} messages, ${count(this.#livePerSecond)} a second`
-      result.notes.push(
-        `published meanwhile: ${published}; the longest wait for a PUBACK: ${formatNumber(waitMsMax)} ms`,
-      )
+      result.notes.push(`published meanwhile: ${published}`)
+      result.verdicts.push({
+        requirement: `${name}: the publishers' longest wait`,
+        result: `${formatNumber(waitMsMax)} ms`,
+        isMet: waitMsMax <= PUBACK_MS_MAX,
+      })
       result.notes.push(`failed snapshots: ${(await this.#failedSnapshots()) - failedBefore}`)
     }
     return this.#measure(name, run).finally(() => clearInterval(ticker))
@@ -267,24 +265,56 @@ export class Trial {
     notes.push(`the file has ${formatNumber(statSync(this.#file).size / 1e9)} GB`)
   }
 
-  async #restore({ notes }: PhaseResult, flags: readonly string[]): Promise<void> {
+  async #delete({ notes }: PhaseResult): Promise<void> {
     const cluster = this.#cluster
-    notes.push(await runFlockmq(['restore', this.#file, '--api', cluster.api.url, ...flags], this.#options.checkout))
+    const sizes = async () => (await occupiedBytes(cluster)).map((bytes) => formatNumber(bytes / 1e6)).join(', ')
+    notes.push(`before, the nodes had ${await sizes()} MB`)
+    await this.#load.deleteSessions()
+    if (!this.#options.awaitsSpace) return
+    const isFree = await untilFree(cluster, 0, this.#messages * this.#options.payload)
+    notes.push(`afterwards, they have ${await sizes()} MB`)
+    if (!isFree) throw new Error('The space is not free')
+  }
+
+  /**
+   * Gives the restore queues that hold messages. A restored session must then have exactly those of the backup, and a
+   * group also the newer ones. After `delete`, every second session is created again, so that a restore of many meets
+   * both cases. A deleted group is not: the restored messages would follow the newer ones, which the drain cannot check.
+   */
+  async #publishNewer({ notes }: PhaseResult): Promise<void> {
+    const { members, phases } = this.#options
+    if (phases.includes('delete')) {
+      if (members > 0) return
+      await this.#load.createSessions(2)
+    }
+    const published = this.#messages + Math.ceil(NEWER_SHARE * this.#messages)
+    this.#load.publishUpTo(published)
+    await this.#load.untilAcknowledged()
+    notes.push(`published: ${count(published - this.#messages)} messages`)
+    if (members > 0) this.#messages = published
+  }
+
+  async #restore({ notes }: PhaseResult): Promise<void> {
+    const cluster = this.#cluster
+    await this.#load.closeGateways()
+    const command = ['restore', this.#file, '--api', cluster.api.url, '--on-conflict', 'replace']
+    notes.push(await runFlockmq(command, this.#options.checkout))
+    rmSync(this.#file)
     const queued = () => cluster.metric('flockmq_tenant_queued_messages', 'tenant="default"')
     const isComplete = async () => (await queued()) === this.#messages || (await delay(POLL_MS, false))
-    await until('the queues are counted', isComplete).catch(async () => {
+    await until('the queues are counted', isComplete, COUNT_MS_MAX).catch(async () => {
       throw new Error(`The queues have ${await queued()} of ${this.#messages} messages`)
     })
   }
 
   async #drain({ name, verdicts }: PhaseResult): Promise<void> {
-    await this.#load.drain()
+    await this.#load.drain(this.#messages)
     const waitMs = this.#load.tally.firstMessageMsMax
     const requirement = `${name}: the longest wait for a first message`
     verdicts.push({ requirement, result: `${formatNumber(waitMs)} ms`, isMet: waitMs <= FIRST_MESSAGE_MS_MAX })
   }
 
-  async #drainBesideBystander(arrivals: () => number): Promise<void> {
+  async #drainBesideBystander(): Promise<void> {
     const probe = await Probe.start(this.#cluster.nodes[0]!.target, { isPersistent: true })
     try {
       // The first seconds include V8's compilation.
@@ -292,22 +322,10 @@ export class Trial {
       const run = async (result: PhaseResult) => {
         result.verdicts.push(...bystanderVerdicts(before, await probe.measureDuring(() => this.#drain(result))))
       }
-      await this.#measure('drain', run, arrivals)
+      await this.#measure('drain', run, () => this.#load.tally.arrivals)
     } finally {
       await probe.stop()
     }
-  }
-
-  #free(name: string, remove: () => Promise<void>): Promise<unknown> {
-    const cluster = this.#cluster
-    const sizes = async () => (await occupiedBytes(cluster)).map((bytes) => formatNumber(bytes / 1e6)).join(', ')
-    return this.#measure(name, async ({ notes }) => {
-      notes.push(`before, the nodes had ${await sizes()} MB`)
-      await remove()
-      const isFree = await untilFree(cluster, 0, this.#messages * this.#options.payload)
-      notes.push(`afterwards, they have ${await sizes()} MB`)
-      if (!isFree) throw new Error('The space is not free')
-    })
   }
 }
 
