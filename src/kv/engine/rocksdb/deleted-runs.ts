@@ -6,8 +6,12 @@ import { withIterator } from './database.ts'
 
 /** One in this many deletions extends its run. Each range tombstone costs a scan one seek, and slows all reads a little. */
 export const DELETIONS_PER_COVER = 1_024
-/** The keys of a run differ only in this many last bytes, which hold a queue's sequence number. */
-const SEQUENCE_BYTES = 8
+/**
+ * The keys of a run differ only in this many last bytes, which hold the low part of a queue's sequence number. More would
+ * join the keys of sessions with similar ids. Those are deleted in any order, so their tombstones would overlap, and
+ * RocksDB's work for overlapping tombstones grows with the square of their number.
+ */
+const SEQUENCE_BYTES = 3
 /** Maximum runs that are followed at a time. */
 const RUNS_MAX = 256
 /** All writes wait for the check of a span. One with very large values, or on a cold disk, stays uncovered. */
