@@ -70,8 +70,8 @@ test('a stream that was given only an age has no size limit, also if it is older
   expect(limitsInGib()).toEqual({ former: 10, small: 10, new: null, file: 10, chosen: 10 })
 })
 
-test('a stream whose file states no size loses the former default before the gate opens', async () => {
-  const { world, parts, configure } = await oldNode()
+test('a stream whose file states no size keeps the former default until the gate opens', async () => {
+  const { world, parts, configure, restart } = await oldNode()
   const limitWith = async (size: object) => {
     configure({ streams: { file: readOptions('stream', STREAM_OPTIONS, { filters: ['f'], ...size }, {}) } })
     await world.run(5_000)
@@ -80,6 +80,8 @@ test('a stream whose file states no size loses the former default before the gat
   // 0.8.0 records its default as if the file stated it.
   const former = { retentionBytes: '10Gi' }
   expect(await limitWith(former)).toBe(10 * GIB)
+  expect(await limitWith({})).toBe(10 * GIB)
+  await restart()
   expect(await limitWith({})).toBe(NO_SIZE_LIMIT)
   expect(await limitWith(former)).toBe(10 * GIB)
 })

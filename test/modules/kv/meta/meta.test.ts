@@ -110,9 +110,9 @@ describe('commands that must not be proposed', () => {
   })
 
   test('the tombstone of a connector is accepted, although its masked secrets make it larger', () => {
-    // Any text that looks like a URL is masked.
-    const out = many(32).map((name) => ({ filter: `http://${name}/?a${'&a'.repeat(400)}` }))
-    const value = JSON.stringify(redactDefinition(parseDefinition({ type: 'http', url: 'http://127.0.0.1/', out })))
+    // Each parameter of a query is masked.
+    const url = many(8).map((name) => `ws://${name}/?a${'&a'.repeat(950)}`)
+    const value = JSON.stringify(redactDefinition(parseDefinition({ type: 'mqtt', url, out: [{ filter: 't' }] })))
     expect(value.length).toBeGreaterThan(META_LIMITS.valueBytesMax)
     expect(() => checkCommand(set(put('x', value)))).not.toThrow()
   })
