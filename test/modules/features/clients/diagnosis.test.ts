@@ -141,7 +141,7 @@ test('explain names the rules and follows a move, and a refusal appears with its
   await current.subscribeAsync('public/new')
   await until(async () =>
     expect(await flockmq('explain', 'public/old')).toMatch(
-      /\nRule "move" moves messages on public\/old to public\/new.\nFILTER.*\npublic\/new +reads-new .* public\/new\n$/,
+      /\nMessage rule "move" moves messages on public\/old to public\/new.\nFILTER.*\npublic\/new +reads-new .* public\/new\n$/,
     ),
   )
   expect(await flockmq('explain', 'public/muted')).toContain(
