@@ -229,5 +229,5 @@ test('behind HAProxy, as in the manual (skipped without haproxy)', { tags: 'long
     await node.logged(cause)
   }
   await logIn(port, await issue('O=acme, CN=no-role', acme), 0x87)
-  await node.logged(/that names a role/)
+  await node.logged(/that names a user role/)
 })
